@@ -18,7 +18,7 @@ check *packages="menagerie-recipes":
     cargo clippy $(printf -- '-p %s ' {{packages}}) --all-targets -- -D warnings
     cargo test $(printf -- '-p %s ' {{packages}})
 
-# Apply clippy's fixes and format the code
+# Apply clippy's fixes and format the code (needs the Kerberos headers; see CONTRIBUTING.md)
 [group('check')]
 fix:
     cargo clippy --workspace --all-targets --all-features --fix --allow-dirty --allow-staged

@@ -6,7 +6,7 @@ use std::error::Error;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
-use menagerie_core::security::sasl::Jaas;
+use menagerie_core::security::sasl::JaasConfig;
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::sasl::SaslConfig;
 use menagerie_core::state::auth::AuthConfig;
@@ -50,7 +50,7 @@ pub fn with_logins(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
             data_log_dir: directory.path().to_owned(),
             client_address: Some(([127, 0, 0, 1], 0).into()),
             auth: AuthConfig { sasl: true, ..AuthConfig::default() },
-            sasl: Some(SaslConfig { users: Jaas::parse(file)?.users("Server")?, ..SaslConfig::default() }),
+            sasl: Some(SaslConfig { users: JaasConfig::parse(file)?.users("Server")?, ..SaslConfig::default() }),
             ..ServerConfig::default()
         };
         let server = menagerie_core::server::Server::start(config).await?;

@@ -1,13 +1,13 @@
 //! A shared configuration value. Three workers watch a limit while two operators raise it concurrently, without losing
 //! an update.
 //!
-//! Run `cargo run -p menagerie-examples --bin
-//! configuration`. It starts an embedded server unless `MENAGERIE_CONNECT=host:port` is set.
+//! Run `cargo run -p menagerie-examples --bin configuration`. It starts an embedded server unless
+//! `MENAGERIE_CONNECT=host:port` is set.
 
 mod service;
 
 use menagerie_core::client::Client;
-use menagerie_recipes::Shared;
+use menagerie_recipes::SharedValue;
 use service::{ExampleResult, with_service};
 use tokio::task::JoinSet;
 
@@ -18,7 +18,7 @@ const RAISES: u32 = 5;
 async fn main() -> ExampleResult {
     with_service(async |hosts| {
         let client = Client::connect(hosts).await?;
-        let first = Shared::open(PATH, 100).on(&client).await?.get().await?.value;
+        let first = SharedValue::open(PATH, 100).on(&client).await?.get().await?.value;
         // The limit reaches this value only if no update is lost.
         let last = first + 2 * RAISES * 10;
         let mut tasks = JoinSet::new();
@@ -41,7 +41,7 @@ async fn main() -> ExampleResult {
 /// Runs a worker that watches the limit. It may skip intermediate values, but always sees the latest one.
 async fn watch_limit(hosts: String, name: &str, last: u32) -> ExampleResult {
     let client = Client::connect(hosts).await?;
-    let mut limit = Shared::open(PATH, 100).on(&client).await?.watch().await?;
+    let mut limit = SharedValue::open(PATH, 100).on(&client).await?.watch().await?;
     loop {
         let now = limit.borrow_and_update().value;
         println!("  {name} uses limit {now}");
@@ -57,7 +57,7 @@ async fn watch_limit(hosts: String, name: &str, last: u32) -> ExampleResult {
 /// Runs an operator that raises the limit in steps of 10. Each update is a compare-and-set, retried on conflict.
 async fn raise_limit(hosts: String, name: &str) -> ExampleResult {
     let client = Client::connect(hosts).await?;
-    let limit = Shared::open(PATH, 100).on(&client).await?;
+    let limit = SharedValue::open(PATH, 100).on(&client).await?;
     let mut raised = 0;
     while raised < RAISES {
         let old = limit.get().await?;

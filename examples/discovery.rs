@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use service::{ExampleResult, with_service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,7 +22,7 @@ const CALLS: usize = 12;
 async fn main() -> ExampleResult {
     with_service(async |hosts| {
         let client = Client::connect(hosts).await?;
-        let web = Resolver::<()>::at("/services", "web").on(&client).await?;
+        let web = ServiceResolver::<()>::at("/services", "web").on(&client).await?;
         let mut instances = JoinSet::new();
         let first_instance = instances.spawn(serve(hosts.to_owned(), "web-1"));
         instances.spawn(serve(hosts.to_owned(), "web-2"));
@@ -51,7 +51,7 @@ async fn serve(hosts: String, name: &str) -> ExampleResult {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let client = Client::connect(hosts).await?;
     let here = ServiceInstance::new("web").id(name).address("127.0.0.1").port(listener.local_addr()?.port());
-    let _registration = Registry::<()>::at("/services").on(&client).register(here).await?;
+    let _registration = ServiceRegistry::<()>::at("/services").on(&client).register(here).await?;
     loop {
         let (mut caller, _) = listener.accept().await?;
         caller.write_all(name.as_bytes()).await?;
@@ -59,7 +59,7 @@ async fn serve(hosts: String, name: &str) -> ExampleResult {
 }
 
 /// Waits until all of `names` are discovered, makes `CALLS` calls, and checks that exactly these instances answered.
-async fn call_service(web: &Resolver<()>, names: &[&str]) -> ExampleResult {
+async fn call_service(web: &ServiceResolver<()>, names: &[&str]) -> ExampleResult {
     while !names.iter().all(|name| web.instances().iter().any(|instance| instance.id == *name)) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

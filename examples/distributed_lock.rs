@@ -1,8 +1,8 @@
 //! A distributed lock: acquire it, do some work, and stop if the lock is lost.
 //!
-//! Run `cargo run -p menagerie-examples --bin
-//! distributed_lock`. It starts an embedded server unless `MENAGERIE_CONNECT=host:port` is set. Set it and start
-//! several processes to see them take turns. The optional argument is the duration of the work in seconds.
+//! Run `cargo run -p menagerie-examples --bin distributed_lock`. It starts an embedded server unless
+//! `MENAGERIE_CONNECT=host:port` is set. Set it and start several processes to see them take turns. The optional
+//! argument is the duration of the work in seconds.
 
 use std::error::Error;
 use std::time::Duration;

@@ -5,9 +5,8 @@
 //! must detect each failure and take over. The demo prints a table of results, and succeeds only if every task was done
 //! exactly once.
 //!
-//! Run `cargo run -p menagerie-examples --bin
-//! master_worker`. To run each role as a separate process, use `master_worker master|worker|submit|status --connect
-//! HOSTS`.
+//! Run `cargo run -p menagerie-examples --bin master_worker`. To run each role as a separate process, use
+//! `master_worker master|worker|submit|status --connect HOSTS`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -21,15 +20,16 @@ use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 use menagerie_core::embedded::Ensemble;
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::master_worker::{
-    CompletedTask, Handler, LeastLoaded, Master, MasterEvent, Task, TaskClient, TaskFailure, Worker, WorkerEvent,
+    AssignedTask, CompletedTask, Handler, LeastLoadedStrategy, Master, MasterEvent, TaskClient, TaskFailure, Worker,
+    WorkerEvent,
 };
 use tokio::runtime::{Builder, Runtime};
 
 const TASKS: u64 = 24;
-/// The session timeout of masters and workers. Short, so that the sessions of killed processes expire quickly, but long
-/// enough that live sessions survive on a slow machine.
+/// The session timeout of the demo's masters and workers. Short, so that the sessions of killed processes expire
+/// quickly, but long enough that live sessions survive on a slow machine.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
-const TEST_TIMEOUT: Duration = Duration::from_mins(2);
+const DEMO_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Parser)]
 #[command(about = "A master-worker cluster. Runs the whole demo by default, or a single role")]
@@ -41,11 +41,11 @@ struct Cli {
     #[arg(long, global = true, value_name = "MS", default_value_t = 6000)]
     session_timeout_ms: u64,
     #[command(subcommand)]
-    role: Option<Role>,
+    role: Option<RoleCommand>,
 }
 
 #[derive(Subcommand)]
-enum Role {
+enum RoleCommand {
     /// Run the whole demo in this process
     Demo,
     /// Run a master, which is on standby until it is elected
@@ -91,14 +91,14 @@ async fn run(cli: Cli) -> Result<bool, Box<dyn Error>> {
     let connect = || connect(&cli.connect, Duration::from_millis(cli.session_timeout_ms));
     let name = |given: Option<String>, role| given.unwrap_or_else(|| format!("{role}-{}", std::process::id()));
     match role {
-        Role::Demo => return demo().await,
-        Role::Master { name: given } => {
+        RoleCommand::Demo => return demo().await,
+        RoleCommand::Master { name: given } => {
             master(&connect().await?, &name(given, "master"), EventLog::default()).run().await?;
         }
-        Role::Worker { name: given } => {
+        RoleCommand::Worker { name: given } => {
             worker(&connect().await?, &name(given, "worker"), EventLog::default()).run().await?;
         }
-        Role::Submit { numbers } => {
+        RoleCommand::Submit { numbers } => {
             let client = connect().await?;
             let tasks = TaskClient::new().on(&client);
             let mut handles = Vec::new();
@@ -112,7 +112,7 @@ async fn run(cli: Cli) -> Result<bool, Box<dyn Error>> {
             }
             client.close().await?;
         }
-        Role::Status => {
+        RoleCommand::Status => {
             for (task, status) in TaskClient::new().on(&connect().await?).list().await? {
                 println!("{task}: {status:?}");
             }
@@ -145,7 +145,7 @@ impl EventLog {
 
 fn master(client: &Client, name: &str, event_log: EventLog) -> Master {
     let me = name.to_owned();
-    Master::new().on(client).name(name).strategy(LeastLoaded).on_event(move |event| match event {
+    Master::new().on(client).name(name).strategy(LeastLoadedStrategy).on_event(move |event| match event {
         MasterEvent::Elected { epoch } => {
             println!("  {me} is the master now (epoch {epoch})");
             event_log.with(|events| events.master = Some(me.clone()));
@@ -160,7 +160,7 @@ fn master(client: &Client, name: &str, event_log: EventLog) -> Master {
 
 fn worker(client: &Client, name: &str, event_log: EventLog) -> Worker {
     let me = name.to_owned();
-    Worker::new().on(client).name(name).handler("square", Square).on_event(move |event| match event {
+    Worker::new().on(client).name(name).handler("square", SquareHandler).on_event(move |event| match event {
         WorkerEvent::Registered => println!("  {me} is registered"),
         WorkerEvent::Unregistered => println!("  {me} is no longer registered and cancels its tasks"),
         WorkerEvent::Started { task, .. } => {
@@ -175,11 +175,11 @@ fn worker(client: &Client, name: &str, event_log: EventLog) -> Worker {
     })
 }
 
-struct Square;
+struct SquareHandler;
 
 #[async_trait::async_trait]
-impl Handler for Square {
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+impl Handler for SquareHandler {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         let number: u64 = task.decode(&Text)?.parse()?;
         tokio::time::sleep(Duration::from_millis(150)).await;
         Ok((number * number).to_string().into())
@@ -216,7 +216,7 @@ impl SimulatedProcess {
 }
 
 async fn demo() -> Result<bool, Box<dyn Error>> {
-    let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(TEST_TIMEOUT);
+    let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
     let mut ensemble = ensemble.start().await?;
     let hosts = ensemble.connect_string();
     println!("three servers listen on {hosts}; server {} is the leader", ensemble.leader().await);
@@ -245,9 +245,9 @@ async fn demo() -> Result<bool, Box<dyn Error>> {
         };
         workers.insert(name.to_owned(), SimulatedProcess::start(&hosts, run)?);
     }
-    let client = connect(&hosts, TEST_TIMEOUT).await?;
+    let client = connect(&hosts, DEMO_TIMEOUT).await?;
     let outcome = tokio::time::timeout(
-        TEST_TIMEOUT,
+        DEMO_TIMEOUT,
         run_scenario(&client, &event_log, &mut ensemble, &mut masters, &mut workers),
     )
     .await;

@@ -10,7 +10,8 @@ use menagerie_core::embedded::Server;
 /// The result of an example. An error or a failed check is printed and causes a nonzero exit code.
 pub(crate) type ExampleResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Far longer than any example takes. Without it, a task that waits for a failed task would hang forever.
+/// Time limit for one example, far longer than it needs. Without it, a task that waits for a failed task would hang
+/// forever.
 const EXAMPLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs `example` with the connect string of the servers.

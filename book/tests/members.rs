@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use menagerie::shell::{OutputMode, Shell};
 use menagerie_book::Result;
-use menagerie_core::server::{Role, Server, ServerConfig};
+use menagerie_core::server::{Server, ServerConfig, ZabRole};
 
 use crate::blocks::{blocks, page};
 use crate::shell_snippets::shell_options;
@@ -81,38 +81,40 @@ async fn start(file: &Path) -> Result<Server> {
 
 async fn wait_for_quorum(server: &Server) -> Result {
     let mut roles = server.roles();
-    tokio::time::timeout(JOIN_TIMEOUT, roles.wait_for(|role| *role != Role::Looking)).await??;
+    tokio::time::timeout(JOIN_TIMEOUT, roles.wait_for(|role| *role != ZabRole::Looking)).await??;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_reconfig_steps_work() -> Result {
-    let (machines, text) = (LoopbackHosts::new()?, page("members.md")?);
+    let (hosts, text) = (LoopbackHosts::new()?, page("members.md")?);
     let (ini, sessions) = (blocks(&text, "ini"), blocks(&text, "text"));
-    let [switches, joiner, returning] = ini.as_slice() else { return Err("expected three ini blocks".into()) };
+    let [reconfig_settings, joining_servers, rejoin_line] = ini.as_slice() else {
+        return Err("expected three ini blocks".into());
+    };
     let [add, remove, replace] = sessions.as_slice() else { return Err("expected three shell sessions".into()) };
     let mut servers = Vec::new();
     for id in 1..=3 {
-        servers.push(start(&machines.install(id, switches, None)?).await?);
+        servers.push(start(&hosts.install(id, reconfig_settings, None)?).await?);
     }
-    let new = start(&machines.install(4, switches, Some(joiner))?).await?;
+    let new = start(&hosts.install(4, reconfig_settings, Some(joining_servers))?).await?;
     for server in servers.iter().chain([&new]) {
         wait_for_quorum(server).await?;
     }
-    let mut shell = machines.shell().await?;
-    machines.run_session(&mut shell, add).await?;
-    machines.run_session(&mut shell, remove).await?;
-    machines.run_session(&mut shell, replace).await?;
+    let mut shell = hosts.shell().await?;
+    hosts.run_session(&mut shell, add).await?;
+    hosts.run_session(&mut shell, remove).await?;
+    hosts.run_session(&mut shell, replace).await?;
 
     // Member 3 has been removed, so its dynamic configuration file no longer lists it.
-    let removed = machines.home.path().join("3");
+    let removed = hosts.home.path().join("3");
     servers.remove(2).stop().await;
     let arguments = [removed.join("zoo.cfg").display().to_string()];
     let refused = ServerConfig::from_args(&arguments).err().ok_or("server.3 still loads")?.to_string();
     let (_, list) = refused.split_once("there is no server.3 in ").ok_or_else(|| refused.clone())?;
     let (list, _) = list.split_once(": ").ok_or("no advice")?;
     assert!(list.contains("zoo.cfg.dynamic."), "{refused}");
-    let line = machines.localize(&returning.replace("server.4=zk4", "server.3=zk3"));
+    let line = hosts.localize(&rejoin_line.replace("server.4=zk4", "server.3=zk3"));
     fs::write(list, fs::read_to_string(list)? + &line)?;
     let back = start(&removed.join("zoo.cfg")).await?;
     wait_for_quorum(&back).await?;

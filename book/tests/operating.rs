@@ -40,7 +40,7 @@ fn documented_tls_settings_parse_without_warnings() -> Result {
     Ok(())
 }
 
-/// The tests of `menagerie migrate` keep the golden file up to date.
+/// The `migrate` output shown in the book must appear in the golden file, which the tool's own tests keep up to date.
 #[test]
 fn documented_migration_plan_matches_the_golden_file() -> Result {
     let plan = read("core/cli/src/migrate/golden/plan.txt")?;

@@ -69,7 +69,7 @@ fn every_chapter_with_snippets_is_a_doc_test() -> Result {
     Ok(())
 }
 
-/// Snippets that are never compiled go stale unnoticed.
+/// No Rust or console block may opt out of testing, because a snippet that is never compiled goes stale unnoticed.
 #[test]
 fn no_snippet_is_exempt_from_testing() -> Result {
     let mut exempt = Vec::new();
@@ -103,13 +103,12 @@ fn troubleshooting_log_messages_exist_in_the_source() -> Result {
     Ok(())
 }
 
-/// A `cargo test` filter that matches nothing still passes. The list of known bugs once cited a test whose commit had
-/// been lost.
+/// Every `cargo test` filter on the known-bugs page must match a test, because a filter that matches nothing still
+/// passes.
 #[test]
 fn known_bugs_page_cites_existing_tests() -> Result {
     let mut names = String::new();
-    for folder in ["core/cli", "core/src", "core/tests", "core/cli", "recipes", "integration", "examples", "book/tests"]
-    {
+    for folder in ["core/cli", "core/src", "core/tests", "recipes", "integration", "examples", "book/tests"] {
         for file in files(&root().join(folder))?.iter().filter(|file| has_extension(file, "rs")) {
             let module = file.with_extension("").to_string_lossy().trim_end_matches("/mod").replace('/', "::");
             for line in fs::read_to_string(file)?.lines() {

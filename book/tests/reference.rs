@@ -46,9 +46,9 @@ fn supported_keys_are_accepted_and_have_the_documented_defaults() -> Result {
     let defaults = config(directory.path(), "")?;
     for (key, default) in keys.into_iter().filter(|(key, _)| *key != "server.N") {
         let samples = [sample(key), "true", "0.5", "SHA1", "digest", "DEFAULT"];
-        let taken = samples.iter().find_map(|value| config(directory.path(), &format!("{key}={value}\n")).ok());
-        let taken = taken.ok_or_else(|| format!("{key} accepts none of the sample values"))?;
-        assert!(taken.warnings.is_empty(), "{key}: {:?}", taken.warnings);
+        let parsed = samples.iter().find_map(|value| config(directory.path(), &format!("{key}={value}\n")).ok());
+        let parsed = parsed.ok_or_else(|| format!("{key} accepts none of the sample values"))?;
+        assert!(parsed.warnings.is_empty(), "{key}: {:?}", parsed.warnings);
         if default.parse::<u32>().is_ok() || ["true", "false", "yes", "no"].contains(&default) {
             assert_eq!(
                 config(directory.path(), &format!("{key}={default}\n"))?,
@@ -75,8 +75,8 @@ fn ignored_keys_cause_a_warning() -> Result {
         // several values.
         let on = "audit.enable=true\n";
         let values = ["1", "true", "false", "gz", "participant"];
-        let taken = values.iter().filter_map(|value| config(directory.path(), &format!("{on}{key}={value}\n")).ok());
-        let warnings = taken.flat_map(|taken| taken.warnings).filter(|warning| warning.key == key);
+        let parsed = values.iter().filter_map(|value| config(directory.path(), &format!("{on}{key}={value}\n")).ok());
+        let warnings = parsed.flat_map(|parsed| parsed.warnings).filter(|warning| warning.key == key);
         let messages: Vec<String> = warnings.map(|warning| warning.message).collect();
         assert!(!messages.is_empty() && !messages.iter().any(|it| it.contains("unknown key")), "{key}: {messages:?}");
     }
@@ -161,7 +161,7 @@ fn every_dependency_is_on_its_page() -> Result {
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| Some(line.split_once(" =")?.0.trim_end_matches(".workspace")))
-        .filter(|name| !name.starts_with("menagerie-"))
+        .filter(|name| !name.starts_with("menagerie"))
         .collect();
     assert_eq!(listed, declared);
     Ok(())

@@ -37,7 +37,8 @@ async fn every_shell_session_prints_the_documented_output() -> Result {
     Ok(())
 }
 
-/// The CLI's golden tests run these commands on files written by ZooKeeper.
+/// The offline-tool examples in the book must appear in the CLI's golden files, which come from real runs on files
+/// written by ZooKeeper.
 #[test]
 fn offline_tool_examples_match_the_golden_files() -> Result {
     let golden = read("core/cli/tests/cmd/offline_log.txt")? + &read("core/cli/tests/cmd/offline_snapshot.txt")?;
@@ -52,30 +53,30 @@ fn offline_tool_examples_match_the_golden_files() -> Result {
 
 /// One prompt of a shell session and its expected output.
 #[derive(Debug, PartialEq, Eq)]
-struct SessionStep {
+struct ConsoleStep {
     /// The 1-based line number on the page.
     line: usize,
-    action: ShellAction,
+    action: ConsoleAction,
     expected: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum ShellAction {
-    /// `$ menagerie cli COMMAND`
+enum ConsoleAction {
+    /// `$ menagerie cli COMMAND`: runs one command in a new session.
     OneShot(String),
-    /// `NAME> COMMAND`
+    /// `NAME> COMMAND`: runs a command in the named shell, which stays open.
     Run(String, String),
-    /// `NAME>`
+    /// `NAME>`: waits for asynchronous output from the named shell.
     AwaitOutput(String),
 }
 
 /// Parses the steps on a page. A line without a prompt is output of the preceding step. Blank lines are ignored.
-fn steps(page: &str) -> Result<Vec<SessionStep>> {
-    let mut steps: Vec<SessionStep> = Vec::new();
+fn steps(page: &str) -> Result<Vec<ConsoleStep>> {
+    let mut steps: Vec<ConsoleStep> = Vec::new();
     for block in fenced(page).iter().filter(|block| block.language == "console") {
         for (number, line) in block.numbered().filter(|(_, line)| !line.is_empty()) {
             match action(line)? {
-                Some(action) => steps.push(SessionStep { line: number, action, expected: Vec::new() }),
+                Some(action) => steps.push(ConsoleStep { line: number, action, expected: Vec::new() }),
                 None => steps.last_mut().ok_or("output before the first prompt")?.expected.push(line.to_owned()),
             }
         }
@@ -83,45 +84,45 @@ fn steps(page: &str) -> Result<Vec<SessionStep>> {
     Ok(steps)
 }
 
-fn action(line: &str) -> Result<Option<ShellAction>> {
+fn action(line: &str) -> Result<Option<ConsoleAction>> {
     if let Some(command) = line.strip_prefix("$ ") {
         let command = command.strip_prefix("menagerie cli ").ok_or_else(|| format!("cannot run `{line}`"))?;
-        return Ok(Some(ShellAction::OneShot(command.to_owned())));
+        return Ok(Some(ConsoleAction::OneShot(command.to_owned())));
     }
     let Some((name, command)) = line.split_once('>') else { return Ok(None) };
     if name.is_empty() || !name.chars().all(|character| character.is_ascii_lowercase() || character.is_ascii_digit()) {
         return Ok(None);
     }
     Ok(Some(match command.trim() {
-        "" => ShellAction::AwaitOutput(name.to_owned()),
-        command => ShellAction::Run(name.to_owned(), command.to_owned()),
+        "" => ConsoleAction::AwaitOutput(name.to_owned()),
+        command => ConsoleAction::Run(name.to_owned(), command.to_owned()),
     }))
 }
 
 /// Runs the steps of one page and returns a description of each output mismatch.
-async fn run_steps(steps: &[SessionStep]) -> Result<Vec<String>> {
+async fn run_steps(steps: &[ConsoleStep]) -> Result<Vec<String>> {
     let server = Server::start().await?;
     let hosts = server.connect_string();
-    let mut windows: BTreeMap<&str, OpenShell> = BTreeMap::new();
+    let mut shells: BTreeMap<&str, TestShell> = BTreeMap::new();
     let mut failures = Vec::new();
     for step in steps {
         let printed = match &step.action {
-            ShellAction::OneShot(command) => {
-                let mut window = OpenShell::open(&hosts).await?;
-                let printed = window.run_command(command).await;
-                window.shell.close().await;
+            ConsoleAction::OneShot(command) => {
+                let mut test_shell = TestShell::open(&hosts).await?;
+                let printed = test_shell.run_command(command).await;
+                test_shell.shell.close().await;
                 printed
             }
-            ShellAction::Run(name, command) => {
-                if !windows.contains_key(name.as_str()) {
-                    windows.insert(name, OpenShell::open(&hosts).await?);
+            ConsoleAction::Run(name, command) => {
+                if !shells.contains_key(name.as_str()) {
+                    shells.insert(name, TestShell::open(&hosts).await?);
                 }
-                let window = windows.get_mut(name.as_str()).ok_or("no window")?;
-                window.run_command(command).await
+                let test_shell = shells.get_mut(name.as_str()).ok_or("no window")?;
+                test_shell.run_command(command).await
             }
-            ShellAction::AwaitOutput(name) => {
-                let window = windows.get_mut(name.as_str()).ok_or("waiting on a shell that is not open")?;
-                window.take_async_output(step.expected.len()).await
+            ConsoleAction::AwaitOutput(name) => {
+                let test_shell = shells.get_mut(name.as_str()).ok_or("waiting on a shell that is not open")?;
+                test_shell.take_async_output(step.expected.len()).await
             }
         };
         if !matches(&step.expected, &printed) {
@@ -129,8 +130,8 @@ async fn run_steps(steps: &[SessionStep]) -> Result<Vec<String>> {
             failures.push(format!("{}: expected\n    {expected}\n  but got\n    {printed}", step.line));
         }
     }
-    for window in windows.values_mut() {
-        window.shell.close().await;
+    for test_shell in shells.values_mut() {
+        test_shell.shell.close().await;
     }
     server.stop().await;
     Ok(failures)
@@ -151,12 +152,12 @@ pub(crate) fn shell_options(server: &str) -> ShellOptions {
 }
 
 /// An open shell and the asynchronous output that it has printed.
-struct OpenShell {
+struct TestShell {
     shell: Shell,
     async_output: Arc<Mutex<Vec<String>>>,
 }
 
-impl OpenShell {
+impl TestShell {
     async fn open(hosts: &str) -> Result<Self> {
         let async_output = Arc::new(Mutex::new(Vec::new()));
         let options = shell_options(hosts);
@@ -223,12 +224,13 @@ fn matches_line(expected: &str, line: &str) -> bool {
 
 #[test]
 fn page_is_parsed_into_commands_and_expected_output() -> Result {
-    let page = "text\n```console\n$ menagerie cli ls /\n[a]\nalice> get -w /a\n\n1\nalice>\nchanged\n```\n> quoted\n```sh\n$ x\n```\n";
-    let step = |line, action, expected: &str| SessionStep { line, action, expected: vec![expected.to_owned()] };
+    let page = "text\n```console\n$ menagerie cli ls /\n[a]\nalice> get -w /a\n\n1\nalice>\nchanged\n```\n> quoted\n\
+                ```sh\n$ x\n```\n";
+    let step = |line, action, expected: &str| ConsoleStep { line, action, expected: vec![expected.to_owned()] };
     let expected = [
-        step(3, ShellAction::OneShot("ls /".into()), "[a]"),
-        step(5, ShellAction::Run("alice".into(), "get -w /a".into()), "1"),
-        step(8, ShellAction::AwaitOutput("alice".into()), "changed"),
+        step(3, ConsoleAction::OneShot("ls /".into()), "[a]"),
+        step(5, ConsoleAction::Run("alice".into(), "get -w /a".into()), "1"),
+        step(8, ConsoleAction::AwaitOutput("alice".into()), "changed"),
     ];
     assert_eq!(steps(page)?, expected);
     assert!(steps("```console\n$ rm -rf /\n```").is_err());

@@ -12,7 +12,8 @@ use crate::sources::{chapters, chinese, files, root, source, translation, tutori
 /// The number of code characters that fit the book's width on a desktop.
 const MAX_COLUMNS: usize = 84;
 
-/// Snippets on Chinese pages are not run, so a page without an English original would be untested.
+/// Every Chinese page must have an English original, and every tutorial page a translation. Only the English snippets
+/// are run.
 #[test]
 fn the_chinese_edition_has_exactly_the_pages_of_the_tutorial() -> Result {
     let mut expected: BTreeSet<_> = tutorial()?.iter().map(|page| translation(page)).collect::<Result<_>>()?;

@@ -17,7 +17,7 @@ use std::fmt::Write;
 use std::fs;
 use std::process::{Command, ExitCode};
 
-use operations::{ALL, Benchmark, Operation};
+use operations::{ALL, BenchFn, Benchmark};
 
 const BASELINE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
 
@@ -53,7 +53,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 
 /// Runs the operation `times` times. Callgrind collects only inside this function, which it matches by name.
 #[inline(never)]
-fn counted(operation: &mut Operation, times: u32) {
+fn counted(operation: &mut BenchFn, times: u32) {
     for _ in 0..times {
         operation();
     }

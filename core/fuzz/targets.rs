@@ -9,31 +9,32 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
-use menagerie_core::replica::read::{self, Caller};
+use menagerie_core::replica::read::{self, ReadContext};
 use menagerie_core::replica::{
-    EventSink, Input, Output, Replica, ReplicaConfig, Request, RequestRoute, SharedState, Timestamp, route,
+    EventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, RequestRoute, SharedReplicaState,
+    Timestamp, route,
 };
-use menagerie_core::security::sasl::{Challenge, Jaas, Login, SaslService, Users};
+use menagerie_core::security::sasl::{DigestChallenge, DigestLogin, JaasConfig, SaslService, SaslUsers};
 use menagerie_core::server::ServerConfig;
-use menagerie_core::server::config::FourLetterWords;
-use menagerie_core::server::config::sasl::PrincipalNames;
+use menagerie_core::server::config::FourLetterWhitelist;
+use menagerie_core::server::config::sasl::PrincipalMapping;
 use menagerie_core::state::auth::{self, AuthConfig};
-use menagerie_core::state::tree::{Change, DataTree, SnapshotCursor, node_digest};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange, node_digest};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, SnapshotFile, recover};
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest,
     ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse, PathOnly, PathRequest,
-    PathVersion, ReconfigRequest, ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches,
-    SetWatches2, StatResponse, WatcherEvent, WatchesRequest, WhoAmIResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse, PathRecord, PathRequest,
+    PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest,
+    SetWatches, SetWatches2, StatResponse, WatcherEvent, WatchesRequest, WhoAmIResponse,
 };
-use menagerie_core::wire::quorum::{ElectionGreeting, Notification, Packet, QuorumAuthPacket, take_packet};
+use menagerie_core::wire::quorum::{ElectionGreeting, QuorumAuthPacket, VoteNotification, ZabPacket, take_packet};
 use menagerie_core::wire::quota::Quota;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
-use menagerie_core::wire::{Acl, EventKind, Id, OpCode, Perms, Zxid, frame, path};
+use menagerie_core::wire::{Acl, Id, OpCode, Perms, WatchEventType, Zxid, frame, path};
 use menagerie_core::zab::DiskWrite;
 
 /// A fuzz target, called with one input.
@@ -88,20 +89,20 @@ pub(crate) fn frames(bytes: &[u8]) {
 }
 
 fn request_record(frame: &Bytes) {
-    let mut reader = Reader::new(frame);
+    let mut reader = JuteReader::new(frame);
     let Ok(header) = RequestHeader::decode(&mut reader) else { return };
     let body = reader.rest();
     let (_, Some(op)) = route(header.op) else { return };
     match op {
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => round_trip::<CreateRequest>(&body),
         OpCode::CreateTtl => round_trip::<CreateTtlRequest>(&body),
-        OpCode::Delete | OpCode::Check => round_trip::<PathVersion>(&body),
+        OpCode::Delete | OpCode::Check => round_trip::<PathVersionRequest>(&body),
         OpCode::SetData => round_trip::<SetDataRequest>(&body),
         OpCode::SetAcl => round_trip::<SetAclRequest>(&body),
         OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => {
             round_trip::<PathRequest>(&body);
         }
-        OpCode::GetAcl | OpCode::Sync | OpCode::GetAllChildrenNumber => round_trip::<PathOnly>(&body),
+        OpCode::GetAcl | OpCode::Sync | OpCode::GetAllChildrenNumber => round_trip::<PathRecord>(&body),
         OpCode::GetEphemerals => round_trip::<GetEphemeralsRequest>(&body),
         OpCode::Multi | OpCode::MultiRead => round_trip::<MultiRequest>(&body),
         OpCode::Reconfig => round_trip::<ReconfigRequest>(&body),
@@ -129,14 +130,14 @@ pub(crate) fn requests(bytes: &[u8]) {
 struct NullSink;
 
 impl EventSink for NullSink {
-    fn deliver(&self, _: EventKind, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
 }
 
 struct ReplicaHarness {
     replica: Replica,
-    shared: Arc<SharedState>,
+    shared: Arc<SharedReplicaState>,
     auth: AuthConfig,
     ids: Arc<[Id]>,
     session: i64,
@@ -154,24 +155,24 @@ impl ReplicaHarness {
             auth: auth.clone(),
             ..ReplicaConfig::new(1)
         };
-        let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+        let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
         let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
         let ids = vec![Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=")].into();
         let replica = Replica::new(config, Arc::clone(&shared), now);
         let mut member = ReplicaHarness { replica, shared, auth, ids, session: 0, now };
         let request = ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() };
-        member.feed(Input::Connect { conn: 1, request });
+        member.feed(ReplicaInput::Connect { conn: 1, request });
         member.session = member.shared.sessions().keys().next().copied().unwrap_or(0);
         member
     }
 
     fn handle_frame(&mut self, frame: &Bytes) {
-        let mut reader = Reader::new(frame);
+        let mut reader = JuteReader::new(frame);
         let Ok(header) = RequestHeader::decode(&mut reader) else { return };
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
             (RequestRoute::Read, Some(op)) => {
-                let caller = Caller { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
+                let caller = ReadContext { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
                 // The output must be one or more complete frames.
@@ -182,7 +183,7 @@ impl ReplicaHarness {
             }
             (RequestRoute::Replica, Some(op)) if op != OpCode::CloseSession => {
                 let ids = Arc::clone(&self.ids);
-                self.feed(Input::Request(Request { conn: 1, session: self.session, ids, xid, op, body }));
+                self.feed(ReplicaInput::Request(ReplicaRequest { conn: 1, session: self.session, ids, xid, op, body }));
             }
             (RequestRoute::Auth, _) => {
                 if let Ok(packet) = AuthPacket::from_bytes(&body) {
@@ -192,16 +193,16 @@ impl ReplicaHarness {
             _ => {}
         }
         self.now.monotonic_ms += 1;
-        self.feed(Input::Tick);
+        self.feed(ReplicaInput::Tick);
     }
 
     /// Passes `input` to the replica and completes each log write immediately.
-    fn feed(&mut self, input: Input) {
+    fn feed(&mut self, input: ReplicaInput) {
         self.replica.handle(self.now, input);
         while let Some(output) = self.replica.poll_output() {
-            if let Output::Persist { ticket, write: DiskWrite::Append { zxid, payload } } = output {
+            if let ReplicaOutput::Persist { seq, write: DiskWrite::Append { zxid, payload } } = output {
                 assert!(TxnRecord::from_bytes(&payload).is_ok(), "cannot decode the logged transaction {zxid}");
-                self.replica.handle(self.now, Input::Persisted { through: ticket });
+                self.replica.handle(self.now, ReplicaInput::Persisted { through: seq });
             }
         }
     }
@@ -225,7 +226,7 @@ pub(crate) fn replies(bytes: &[u8]) {
     let mut stream = BytesMut::from(bytes);
     while let Ok(Some(frame)) = frame::take(&mut stream, MAX_BYTES) {
         round_trip::<ConnectResponse>(&frame);
-        let mut reader = Reader::new(&frame);
+        let mut reader = JuteReader::new(&frame);
         if ReplyHeader::decode(&mut reader).is_err() {
             continue;
         }
@@ -260,7 +261,7 @@ pub(crate) fn txn(bytes: &[u8]) {
     round_trip::<TxnRecord>(&bytes);
     let Ok(record) = TxnRecord::from_bytes(&bytes) else { return };
     let mut tree = DataTree::new();
-    let mut changes: Vec<Change> = Vec::new();
+    let mut changes: Vec<TreeChange> = Vec::new();
     tree.apply(&record.header, &record.txn, &mut changes);
     let once = (tree.digest(), tree.len());
     tree.apply(&record.header, &record.txn, &mut changes);
@@ -342,19 +343,19 @@ pub(crate) fn quorum(bytes: &[u8]) {
     let _ = ElectionGreeting::take(&mut stream);
     let mut stream = BytesMut::from(bytes);
     while let Ok(Some(packet)) = take_packet(&mut stream, MAX_BYTES) {
-        let _ = Packet::try_from(packet);
+        let _ = ZabPacket::try_from(packet);
     }
-    round_trip::<Notification>(&Bytes::copy_from_slice(bytes));
+    round_trip::<VoteNotification>(&Bytes::copy_from_slice(bytes));
 }
 
 /// Parses SASL messages of clients and members, JAAS files and Kerberos `auth_to_local` rules.
 pub(crate) fn logins(bytes: &[u8]) {
-    let users: Users = [("bob", "bobsecret")].into_iter().collect();
+    let users: SaslUsers = [("bob", "bobsecret")].into_iter().collect();
     for service in [SaslService::Clients, SaslService::Members] {
-        if let Ok(proved) = Challenge::new(service, "nonce").verify(bytes, &users) {
+        if let Ok(proved) = DigestChallenge::new(service, "nonce").verify(bytes, &users) {
             assert_eq!(proved.user, "bob");
         }
-        if let Ok(answer) = Login::new("bob", "bobsecret").respond(service, bytes, "another") {
+        if let Ok(answer) = DigestLogin::new("bob", "bobsecret").respond(service, bytes, "another") {
             assert!(!answer.is_confirmed_by(bytes), "a challenge must not be accepted as the server's proof");
         }
     }
@@ -363,7 +364,7 @@ pub(crate) fn logins(bytes: &[u8]) {
         let mut again = BytesMut::from(&packet.to_bytes()[..]);
         assert_eq!(QuorumAuthPacket::take(&mut again), Ok(Some(packet)));
     }
-    if let Ok(Ok(jaas)) = std::str::from_utf8(bytes).map(Jaas::parse) {
+    if let Ok(Ok(jaas)) = std::str::from_utf8(bytes).map(JaasConfig::parse) {
         for section in ["Server", "Client", ""] {
             let _ = (jaas.users(section), jaas.login(section), jaas.kerberos(section));
         }
@@ -372,8 +373,8 @@ pub(crate) fn logins(bytes: &[u8]) {
     if let Some((principal, rules)) = String::from_utf8_lossy(bytes).split_once('\n')
         && let Ok(rules) = rules.parse()
     {
-        let _ = PrincipalNames { rules, remove_host: true, remove_realm: true }.id(principal, Some("HERE"));
-        assert_eq!(PrincipalNames::default().id(principal, Some("HERE")), principal);
+        let _ = PrincipalMapping { rules, remove_host: true, remove_realm: true }.id(principal, Some("HERE"));
+        assert_eq!(PrincipalMapping::default().id(principal, Some("HERE")), principal);
     }
 }
 
@@ -395,14 +396,14 @@ pub(crate) fn zoo_cfg(bytes: &[u8]) {
         Err(error) => assert!(!error.to_string().is_empty()),
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
-        round_trip_text::<Ensemble>(text);
+        round_trip_text::<EnsembleConfig>(text);
     }
 }
 
 /// Parses the value of `4lw.commands.whitelist`.
 pub(crate) fn four_letter(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let words = FourLetterWords::parse(&text);
+    let words = FourLetterWhitelist::parse(&text);
     for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
         assert!(words.allows(word));
     }

@@ -93,4 +93,4 @@ pub mod zab;
 
 #[cfg(all(doctest, feature = "client"))]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

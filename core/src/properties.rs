@@ -7,7 +7,7 @@ use std::str::Chars;
 
 /// One `key=value` entry of a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Property {
+pub struct PropertyEntry {
     /// The key, unescaped and trimmed.
     pub key: String,
     /// The value, unescaped and trimmed.
@@ -24,7 +24,7 @@ pub struct Property {
 /// A syntax error in a properties file. The only possible cause is an invalid `\u` escape.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {message}")]
-pub struct SyntaxError {
+pub struct PropertiesSyntaxError {
     /// The one-based number of the line on which the property begins.
     pub line: usize,
     /// Description of the error.
@@ -35,7 +35,7 @@ pub struct SyntaxError {
 ///
 /// # Errors
 /// Fails if a `\u` is not followed by four hexadecimal digits, or encodes an unpaired surrogate.
-pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, SyntaxError> {
+pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertiesSyntaxError> {
     // ISO-8859-1 is the first 256 code points, so each byte is its own character.
     let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
     let mut properties = Vec::new();
@@ -54,7 +54,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, SyntaxError> {
         let before_hash = before_hash(value).map(|text| unescape(text, line)).transpose()?;
         let (key, value) = (unescape(key, line)?, unescape(value, line)?);
         let (key, value) = (java_trim(&key).to_owned(), java_trim(&value).to_owned());
-        properties.push(Property { key, value, line, before_hash });
+        properties.push(PropertyEntry { key, value, line, before_hash });
     }
     Ok(properties)
 }
@@ -108,7 +108,7 @@ fn before_hash(value: &str) -> Option<&str> {
     Some(value[..at].trim_end_matches(is_blank))
 }
 
-fn unescape(raw: &str, line: usize) -> Result<String, SyntaxError> {
+fn unescape(raw: &str, line: usize) -> Result<String, PropertiesSyntaxError> {
     let mut out = String::with_capacity(raw.len());
     let mut chars = raw.chars().peekable();
     while let Some(c) = chars.next() {
@@ -121,7 +121,9 @@ fn unescape(raw: &str, line: usize) -> Result<String, SyntaxError> {
             Some('r') => out.push('\r'),
             Some('n') => out.push('\n'),
             Some('f') => out.push('\u{c}'),
-            Some('u') => out.push(unicode_escape(&mut chars).map_err(|message| SyntaxError { line, message })?),
+            Some('u') => {
+                out.push(unicode_escape(&mut chars).map_err(|message| PropertiesSyntaxError { line, message })?);
+            }
             Some(other) => out.push(other),
             None => {}
         }
@@ -194,8 +196,8 @@ mod tests {
     /// Each row holds an input and the entries that `java.util.Properties` parses from it.
     #[test]
     fn parses_like_java_properties() {
-        type Row = (&'static str, &'static [(&'static str, &'static str, usize)]);
-        let table: &[Row] = &[
+        type ParseCase = (&'static str, &'static [(&'static str, &'static str, usize)]);
+        let table: &[ParseCase] = &[
             ("a=1", &[("a", "1", 1)]),
             ("a: 1\n b \t= 2", &[("a", "1", 1), ("b", "2", 2)]),
             ("a 1 2", &[("a", "1 2", 1)]),

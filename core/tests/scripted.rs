@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::client::{Client, ClientBuilder};
-use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, WatcherEvent, xid,
 };
@@ -98,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
     pub async fn request(&mut self) -> ReceivedRequest {
         loop {
             let frame = self.frame().await.unwrap();
-            let mut reader = Reader::new(&frame);
+            let mut reader = JuteReader::new(&frame);
             let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
             if xid == xid::PING {
                 self.reply(xid, 0, 0, &[]).await;

@@ -1,12 +1,12 @@
 //! A job queue. A job that fails is retried with backoff, and a job that cannot succeed becomes a dead letter.
 //!
-//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin job_queue -- COMMAND`. The commands are `put
-//! JOB…`, `work`, `dead` (lists the dead letters) and `revive` (requeues them).
+//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin job_queue -- COMMAND`. The commands are
+//! `put JOB…`, `work`, `dead` (lists the dead letters) and `revive` (requeues them).
 
 use std::time::Duration;
 
 use menagerie_recipes::Error;
-use menagerie_recipes::queue::{Delivery, Layout, Queue};
+use menagerie_recipes::queue::{Delivery, Queue, QueueLayout};
 
 /// The reason that a job failed.
 enum JobError {
@@ -18,7 +18,7 @@ enum JobError {
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let jobs = Queue::<String>::at("/jobs").layout(Layout::Native).max_deliveries(5);
+    let jobs = Queue::<String>::at("/jobs").layout(QueueLayout::Native).max_deliveries(5);
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.split_first().map(|(word, rest)| (word.as_str(), rest)) {
         Some(("put", names)) => jobs.put_all(names).await?,

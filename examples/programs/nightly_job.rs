@@ -5,15 +5,15 @@
 use std::thread;
 use std::time::Duration;
 
-use menagerie_recipes::blocking::Runtime;
-use menagerie_recipes::{Error, Lock, Shared};
+use menagerie_recipes::blocking::BlockingRuntime;
+use menagerie_recipes::{Error, Lock, SharedValue};
 
 fn main() -> Result<(), Error> {
     let hosts = std::env::var("MENAGERIE_CONNECT").unwrap_or_else(|_| "127.0.0.1:2181".to_owned());
     let night = std::env::args().nth(1).unwrap_or_else(|| "tonight".to_owned());
-    let runtime = Runtime::connect(hosts)?;
+    let runtime = BlockingRuntime::connect(hosts)?;
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
-    let last = runtime.wait(Shared::open("/nightly/last", String::new()))?;
+    let last = runtime.wait(SharedValue::open("/nightly/last", String::new()))?;
     if runtime.wait(last.get())?.value == night {
         println!("{night}: already done by another host");
     } else {

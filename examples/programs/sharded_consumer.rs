@@ -4,8 +4,8 @@
 //! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin sharded_consumer -- host-7` in several
 //! terminals, with different names. Ctrl-C stops a consumer gracefully.
 
-use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
-use menagerie_recipes::partition::Share;
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
+use menagerie_recipes::partition::PartitionShareGuard;
 use menagerie_recipes::{Error, Partition, Queue};
 
 const SHARDS: [&str; 4] = ["north", "east", "south", "west"];
@@ -17,7 +17,7 @@ async fn main() -> Result<(), Error> {
         return put().await;
     }
     let instance = ServiceInstance::<String>::new("orders").id(&name).address("127.0.0.1").payload(name.clone());
-    let registration = Registry::at("/services").register(instance).await?;
+    let registration = ServiceRegistry::at("/services").register(instance).await?;
     let shares = Partition::join("/orders/consumers", &name, SHARDS).await?;
     let stop = async { drop(tokio::signal::ctrl_c().await) };
     shares.run_until(stop, |share| consume(share, &name)).await?;
@@ -31,13 +31,13 @@ async fn put() -> Result<(), Error> {
     for shard in SHARDS {
         Queue::at(format!("/orders/{shard}")).put(&format!("an order from the {shard}")).await?;
     }
-    let consumers = Resolver::<String>::at("/services", "orders").await?;
+    let consumers = ServiceResolver::<String>::at("/services", "orders").await?;
     println!("{} consumers are registered", consumers.instances().len());
     Ok(())
 }
 
 /// Consumes a shard until it is reassigned to another consumer.
-async fn consume(share: Share, name: &str) {
+async fn consume(share: PartitionShareGuard, name: &str) {
     println!("{name} owns {}", share.item());
     let orders = Queue::<String>::at(format!("/orders/{}", share.item()));
     loop {

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use menagerie_recipes::election::LeaderContext;
-use menagerie_recipes::{Election, Error, Shared};
+use menagerie_recipes::{Election, Error, SharedValue};
 
 const STEPS: u32 = 20;
 
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Error> {
 }
 
 async fn job(lead: &LeaderContext) -> Result<(), Error> {
-    let progress = Shared::open("/job/progress", 0).await?;
+    let progress = SharedValue::open("/job/progress", 0).await?;
     let done: u32 = progress.get().await?.value;
     for step in done + 1..=STEPS {
         tokio::time::sleep(Duration::from_millis(50)).await; // Simulated work.

@@ -49,7 +49,7 @@ fn short_examples_succeed() {
     }
 }
 
-/// On long-lived servers, the second run finds the znodes that the first run left.
+/// Each short example must succeed twice on one server, where the second run finds the znodes that the first run left.
 #[test]
 fn short_examples_can_rerun_on_the_same_server() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -85,7 +85,7 @@ fn processes_take_turns_with_the_distributed_lock() {
 }
 
 /// Upper bound for any step, generous enough for a slow machine.
-const TEST_TIMEOUT: Duration = Duration::from_mins(1);
+const DEMO_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The session timeout of processes that the test kills. It is short because failover waits for session expiry, but
 /// long enough for a slow machine.
@@ -99,7 +99,7 @@ struct RoleProcess {
 
 impl RoleProcess {
     fn start(hosts: &str, arguments: &[&str]) -> Self {
-        RoleProcess::start_with(hosts, TEST_TIMEOUT, arguments)
+        RoleProcess::start_with(hosts, DEMO_TIMEOUT, arguments)
     }
 
     fn start_with(hosts: &str, session_timeout: Duration, arguments: &[&str]) -> Self {
@@ -117,7 +117,7 @@ impl RoleProcess {
     /// Reads output until a line contains `text`. Panics if the process exits or stays silent for too long.
     fn wait_for_line(&mut self, text: &str) {
         loop {
-            match self.lines.recv_timeout(TEST_TIMEOUT) {
+            match self.lines.recv_timeout(DEMO_TIMEOUT) {
                 Ok(line) if line.contains(text) => return,
                 Ok(_) => {}
                 Err(error) => panic!("the process never printed {text:?}: {error}"),
@@ -127,7 +127,7 @@ impl RoleProcess {
 
     /// Waits for the process to exit successfully.
     fn wait_for_success(mut self) {
-        let deadline = Instant::now() + TEST_TIMEOUT;
+        let deadline = Instant::now() + DEMO_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().unwrap() {
                 assert!(status.success(), "{status}");
@@ -150,7 +150,7 @@ impl Drop for RoleProcess {
 #[test]
 fn separate_role_processes_survive_master_and_worker_kills() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(TEST_TIMEOUT);
+    let server = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
     let server = runtime.block_on(server.start()).unwrap();
     let hosts = server.connect_string();
     let mut master = RoleProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["master", "--name", "m1"]);
@@ -181,7 +181,7 @@ fn master_worker_commands_in_the_book_work() {
     let page = std::fs::read_to_string(page).unwrap();
     let typed = |start: &str| page.lines().filter_map(|line| line.strip_prefix(start)).collect::<Vec<_>>();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = runtime.block_on(Server::builder().max_session_timeout(TEST_TIMEOUT).start()).unwrap();
+    let server = runtime.block_on(Server::builder().max_session_timeout(DEMO_TIMEOUT).start()).unwrap();
     let hosts = server.connect_string();
 
     let mut members = Vec::new();
@@ -214,7 +214,7 @@ fn master_worker_commands_in_the_book_work() {
     let [create, get] = commands[..] else { panic!("expected a create and a get: {commands:?}") };
     let created = runtime.block_on(run_shell_command(&hosts, create)).unwrap();
     assert!(get.contains(created.trim().strip_prefix("Created ").unwrap()), "{created}{get}");
-    let deadline = Instant::now() + TEST_TIMEOUT;
+    let deadline = Instant::now() + DEMO_TIMEOUT;
     while runtime.block_on(run_shell_command(&hosts, get)).is_none_or(|status| !status.starts_with("done worker1 144"))
     {
         assert!(Instant::now() < deadline, "the task is not done");

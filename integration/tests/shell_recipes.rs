@@ -5,15 +5,15 @@ use std::sync::Arc;
 use menagerie::shell::{OutputMode, Shell, ShellOptions};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::election::Election;
-use menagerie_recipes::queue::{Layout, Queue};
-use menagerie_recipes::semaphore::{Permits, Semaphore};
+use menagerie_recipes::queue::{Queue, QueueLayout};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Group, Lock, RwLock};
 
 use menagerie_integration::TestResult;
-use menagerie_recipes::testing::{Service, soon};
+use menagerie_recipes::testing::{TestService, soon};
 
 /// Runs the shell's `recipes` command on `path` and returns the lines of its output or error.
-async fn run_recipes_command(service: &Service, path: &str) -> TestResult<Vec<String>> {
+async fn run_recipes_command(service: &TestService, path: &str) -> TestResult<Vec<String>> {
     let options = ShellOptions {
         server: service.hosts().to_owned(),
         timeout: 30_000,
@@ -34,7 +34,7 @@ async fn run_recipes_command(service: &Service, path: &str) -> TestResult<Vec<St
 }
 
 /// Returns the first line of the `recipes` command's output, without the path prefix.
-async fn summary(service: &Service, path: &str) -> TestResult<String> {
+async fn summary(service: &TestService, path: &str) -> TestResult<String> {
     let lines = run_recipes_command(service, path).await?;
     let first = lines.first().ok_or("the shell printed nothing")?;
     Ok(first.strip_prefix(&format!("{path}: ")).unwrap_or(first).to_owned())
@@ -43,37 +43,38 @@ async fn summary(service: &Service, path: &str) -> TestResult<String> {
 /// Regression test: as soon as any client waited, the shell listed the holder of the newest permit as waiting too.
 #[tokio::test]
 async fn permit_holder_is_shown_as_holding_while_others_wait() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let (fixed, shared, count) = (service.path("fixed"), service.path("shared"), service.path("count"));
     service.create_znode(&count).await?;
     client.set_data(&count, vec![0, 0, 0, 1], -1).await?;
-    let semaphore = Semaphore::at(&fixed, Permits::Fixed(1)).on(&client);
+    let semaphore = Semaphore::at(&fixed, SemaphoreLimit::Fixed(1)).on(&client);
     let first = semaphore.acquire().await?;
     let (second, _third) = (semaphore.acquire().enqueue().await?, semaphore.acquire().enqueue().await?);
     assert_eq!(summary(&service, &fixed).await?, "semaphore (Curator), holds: 1, waits: 2");
-    // The second contender's permit znode is newer than the remaining waiter's queue entry, and has the same session.
+    // Once the second contender acquires, its permit znode is newer than the third contender's queue entry, and both
+    // belong to the same session. The shell must still tell them apart.
     first.release().await?;
     let _permit = soon("the second contender acquires a permit", second.wait()).await??;
     assert_eq!(summary(&service, &fixed).await?, "semaphore (Curator), holds: 1, waits: 1");
 
-    let _permit = Semaphore::at(&shared, Permits::Shared(count.clone())).on(&client).acquire().await?;
-    let _ticket = Semaphore::at(&shared, Permits::Shared(count.clone())).on(&other).acquire().enqueue().await?;
+    let _permit = Semaphore::at(&shared, SemaphoreLimit::Shared(count.clone())).on(&client).acquire().await?;
+    let _ticket = Semaphore::at(&shared, SemaphoreLimit::Shared(count.clone())).on(&other).acquire().enqueue().await?;
     assert_eq!(summary(&service, &shared).await?, "semaphore (Curator), holds: 1, waits: 1");
     Ok(())
 }
 
-/// Regression test: the shell listed items in progress as waiting, and did not recognise `Layout::Native` queues.
+/// Regression test: the shell listed items in progress as waiting, and did not recognise `QueueLayout::Native` queues.
 #[tokio::test]
 async fn taken_queue_item_is_shown_with_its_consumer() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let client = service.client().await?;
     let layouts = [
-        (Layout::Curator, "queue (Curator)"),
-        (Layout::CuratorPriority, "queue (Curator)"),
-        (Layout::Kazoo, "locking queue (Kazoo)"),
-        (Layout::KazooPlain, "queue (Kazoo)"),
-        (Layout::Native, "queue (Menagerie)"),
+        (QueueLayout::Curator, "queue (Curator)"),
+        (QueueLayout::CuratorPriority, "queue (Curator)"),
+        (QueueLayout::Kazoo, "locking queue (Kazoo)"),
+        (QueueLayout::KazooPlain, "queue (Kazoo)"),
+        (QueueLayout::Native, "queue (Menagerie)"),
     ];
     for (layout, name) in layouts {
         let path = service.path(&format!("{layout:?}"));
@@ -95,7 +96,7 @@ async fn taken_queue_item_is_shown_with_its_consumer() -> TestResult {
 
 #[tokio::test]
 async fn locks_elections_and_groups_are_recognised() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let client = service.client().await?;
     let (lock, shared, leader, group) =
         (service.path("lock"), service.path("rw"), service.path("leader"), service.path("group"));

@@ -8,7 +8,8 @@ use menagerie_integration::sim::{self, ConsensusBug, ConsensusOptions};
 const SEEDS: u64 = 60;
 /// Number of seeds within which a planted bug must be found.
 const SEEDS_PER_BUG: u64 = 200;
-/// A bug that needs too many seeds for this test. Use `simulate --planted` to find it.
+/// The planted bug that `planted_bugs_are_found` skips, because finding it takes too many seeds. Use
+/// `simulate --planted` to find it.
 const RARE_BUG: ConsensusBug = ConsensusBug::EpochBeforeHistory;
 
 #[test]

@@ -3,7 +3,7 @@
 use menagerie_integration::TestResult;
 use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::reproduce_hint;
-use menagerie_integration::sim::recipes::{PlantedBug, RecipeSimOptions, run};
+use menagerie_integration::sim::recipes::{RecipeSimBug, RecipeSimOptions, run};
 
 /// The number of seeds per recipe. For a longer search, use `simulate --recipes`.
 const SEEDS: u64 = 3;
@@ -23,7 +23,7 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
                 format!("{violation}; {}", reproduce_hint(&format!(" --recipes {name} --seed {seed}")))
             })?;
             done += report.done;
-            cuts += report.cuts;
+            cuts += report.lost_messages;
         }
         // A run without operations or faults would pass trivially.
         assert!(done > SEEDS as usize && cuts > 0, "{name}: {done} operations, {cuts} lost messages");
@@ -33,18 +33,19 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
 
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, name) in PlantedBug::ALL {
+    for (bug, name) in RecipeSimBug::ALL {
         let fails = |seed: &u64| {
             run("lock", &RecipeSimOptions { planted: Some(bug), ..RecipeSimOptions::for_seed(*seed) }).is_err()
         };
         let found = (1..=SEEDS_PER_BUG).find(fails);
-        assert_eq!(found.is_some(), bug != PlantedBug::NoBug, "{name}, with {SEEDS_PER_BUG} seeds: {found:?}");
+        assert_eq!(found.is_some(), bug != RecipeSimBug::NoBug, "{name}, with {SEEDS_PER_BUG} seeds: {found:?}");
     }
 }
 
 #[test]
 fn same_seed_gives_the_same_run() -> TestResult {
-    // A partition member holds many items in one session, and tokio wakes their tasks in a random order.
+    // Skip the `Partition` recipe, whose runs are not deterministic: a member holds many items in one session, and
+    // tokio wakes their tasks in a random order.
     for name in names().filter(|name| *name != "partition") {
         let options = RecipeSimOptions::for_seed(7);
         assert_eq!(run(name, &options)?, run(name, &options)?, "{name}");

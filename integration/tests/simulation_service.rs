@@ -1,6 +1,6 @@
 //! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
-use menagerie_core::replica::pipeline::PlantedBug;
+use menagerie_core::replica::pipeline::PipelineBug;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::reproduce_hint;
 use menagerie_integration::sim::service::{self, ServiceBug, ServiceOptions};
@@ -42,14 +42,14 @@ fn planted_bugs_are_found() {
     }
 }
 
-/// Three bugs from the ledger of known bugs, re-enabled in the production request pipeline. Each must violate the check
-/// that describes it, on a seed that passes without the bug.
+/// Re-enables three fixed ordering bugs in the production request pipeline. The simulation must report the expected
+/// invariant violation for each, on a seed that passes without the bug.
 #[test]
 fn past_pipeline_ordering_bugs_are_found() -> TestResult {
     for (bug, seed, check) in [
-        (PlantedBug::ReadSeesLaterWrite, 1, "a read sees no later write"),
-        (PlantedBug::ReadOvertakesEvent, 1, "watch events precede newer data"),
-        (PlantedBug::UnknownOpcodeOvertakes, 1, "replies are in request order"),
+        (PipelineBug::ReadSeesLaterWrite, 1, "a read sees no later write"),
+        (PipelineBug::ReadOvertakesEvent, 1, "watch events precede newer data"),
+        (PipelineBug::UnknownOpcodeOvertakes, 1, "replies are in request order"),
     ] {
         service::run(&ServiceOptions::for_seed(seed))?;
         let result = service::run(&ServiceOptions {

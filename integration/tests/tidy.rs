@@ -13,14 +13,16 @@ use regex_lite::Regex;
 const MAX_FILE_LINES: usize = 1000;
 /// Maximum width of a comment line in characters. rustfmt applies the same limit to code, but not to comments.
 const MAX_COMMENT_WIDTH: usize = 120;
-/// Maximum number of entries in each of the folders that give an overview of the design.
+/// Maximum number of entries in `core/src`, `core/src/server` and `integration/src`, whose listings give an overview of
+/// the design.
 const MAX_FOLDER_ENTRIES: usize = 14;
 /// Maximum number of packages that an application compiles if it only uses locks.
 const MAX_RECIPES_PACKAGES: usize = 45;
 /// Number of failure scenarios known from other recipe libraries. Each has a test named `scenario_NN_description`.
 const SCENARIOS: u32 = 24;
 
-/// Terms that are banned from comments and messages: a substring of every match, the pattern, and the replacement.
+/// Terms that are banned from comments and messages. Each entry has a substring that all matches contain, the regular
+/// expression, and the suggested replacement.
 const BANNED_TERMS: [(&str, &str, &str); 13] = [
     ("reference", r"\bthe reference\b", "ZooKeeper"),
     ("reign", r"\breign(?:s|ing)?\b", "epoch"),
@@ -36,9 +38,10 @@ const BANNED_TERMS: [(&str, &str, &str); 13] = [
     ("dice", r"\bthe dice\b", "the RNG"),
     ("§", r"\b(?:protocol|recipes|operations|design) §", "a link to the book"),
 ];
-/// Ordinary phrases that start with a banned term, and spans of inline code. Both are exempt from `BANNED_TERMS`.
+/// A regular expression for text that is exempt from `BANNED_TERMS`: inline code, and ordinary phrases that start with
+/// a banned term.
 const EXEMPT_PROSE: &str = r"(?i)`[^`]*`|\bthe reference (?:to|count|is dropped|chapter|page)";
-/// Patterns for identifiers that are banned from code.
+/// Regular expressions for identifiers that are banned from code.
 const BANNED_NAMES: [&str; 4] = [
     r"(?:[A-Z]+_)*(?:MOST|LEAST|PATIENCE)(?:_[A-Z]+)*",
     r"Reign(?:ing)?|MortalPlace|Foreseen|Errand|Leash|Desk|Dealer|Seated|Burial|Office|Oversight|Teller|Asker",
@@ -153,11 +156,12 @@ fn sources_use_no_banned_terms_or_names() -> TestResult {
             }
             let without_literals = literal.replace_all(line, "\"\"");
             let (code, prose) = match kind {
-                LineKind::Example => continue,
-                LineKind::Comment => ("", line.to_owned()),
-                LineKind::Code => {
+                SourceLineKind::Example => continue,
+                SourceLineKind::Comment => ("", line.to_owned()),
+                SourceLineKind::Code => {
                     let (code, comment) = without_literals.split_once(" // ").unwrap_or((&without_literals, ""));
-                    // Only literals of four words or more count as prose, which also exempts the patterns above.
+                    // Only string literals of four words or more count as prose, which also exempts the patterns in
+                    // `BANNED_TERMS`.
                     let literals = literal.find_iter(line).map(|found| found.as_str());
                     let sentences: Vec<&str> = literals.filter(|text| text.matches(' ').count() >= 3).collect();
                     (code, format!("{} {comment}", sentences.join(" ")))
@@ -188,7 +192,7 @@ fn comments_are_within_the_width_limit() -> TestResult {
             // Table rows and link definitions cannot be wrapped.
             let is_exempt = comment.starts_with('|') || (comment.starts_with('[') && comment.contains("]: "));
             let width = line.chars().count();
-            if kind == LineKind::Comment && !is_exempt && width > MAX_COMMENT_WIDTH {
+            if kind == SourceLineKind::Comment && !is_exempt && width > MAX_COMMENT_WIDTH {
                 writeln!(wide, "{}:{number}: the comment is {width} columns wide", file.display())?;
             }
         }
@@ -198,7 +202,7 @@ fn comments_are_within_the_width_limit() -> TestResult {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LineKind {
+enum SourceLineKind {
     Code,
     Comment,
     /// A line of a fenced code block inside a comment.
@@ -206,15 +210,15 @@ enum LineKind {
 }
 
 /// Returns each line of a Rust file with its one-based number and its kind.
-fn classify_lines(text: &str) -> impl Iterator<Item = (usize, &str, LineKind)> {
+fn classify_lines(text: &str) -> impl Iterator<Item = (usize, &str, SourceLineKind)> {
     let mut in_example = false;
     text.lines().enumerate().map(move |(index, line)| {
         let comment = comment_text(line);
         in_example = comment.is_some_and(|comment| in_example != comment.starts_with("```"));
         let kind = match comment {
-            None => LineKind::Code,
-            Some(_) if in_example => LineKind::Example,
-            Some(_) => LineKind::Comment,
+            None => SourceLineKind::Code,
+            Some(_) if in_example => SourceLineKind::Example,
+            Some(_) => SourceLineKind::Comment,
         };
         (index + 1, line, kind)
     })

@@ -1,13 +1,13 @@
 //! A blocking interface to the recipes, for programs without an async runtime.
 //!
 //! ```
-//! use menagerie_recipes::{Error, Lock, blocking::Runtime};
+//! use menagerie_recipes::{Error, Lock, blocking::BlockingRuntime};
 //! # use menagerie_core::embedded::Server;
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let tokio = tokio::runtime::Runtime::new()?;
 //! # let server = tokio.block_on(Server::start())?;
 //! # let hosts = server.connect_string();
-//! let runtime = Runtime::connect(hosts)?; // "host:2181"
+//! let runtime = BlockingRuntime::connect(hosts)?; // "host:2181"
 //! let guard = runtime.wait(Lock::acquire("/lock"))?;
 //! // The critical section. Blocking this thread here is fine.
 //! runtime.wait(guard.release())?;
@@ -24,7 +24,7 @@ use tokio::runtime::{Builder, Handle};
 use crate::common::error::Error;
 use crate::session::ambient::with_client;
 
-/// How long dropping a `Runtime` waits for its session to close.
+/// How long dropping a `BlockingRuntime` waits for its session to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session and a small runtime for calling recipes from synchronous code. It can be shared between threads.
@@ -42,8 +42,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # let tokio = tokio::runtime::Runtime::new()?;
 /// # let server = tokio.block_on(Server::start())?;
 /// # let hosts = server.connect_string();
-/// use menagerie_recipes::{Queue, blocking::Runtime};
-/// let runtime = Runtime::connect(hosts)?;
+/// use menagerie_recipes::{Queue, blocking::BlockingRuntime};
+/// let runtime = BlockingRuntime::connect(hosts)?;
 /// let jobs = Queue::<String>::at("/jobs").on(&runtime.client());
 /// runtime.wait(jobs.put(&"resize 7.png".to_owned()))?;
 /// let job = runtime.wait(jobs.take())?;
@@ -53,7 +53,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Runtime {
+pub struct BlockingRuntime {
     client: Mutex<Client>,
     // Declared after `client` so that it is dropped later, when the session is already closing.
     background: BackgroundRuntime,
@@ -62,19 +62,19 @@ pub struct Runtime {
 /// The tokio runtime that drives the futures. Dropping it closes the session, even if clones of the client remain.
 #[derive(Debug)]
 struct BackgroundRuntime {
-    /// `None` only after `drop` has taken the runtime.
+    /// The tokio runtime. It is `None` only during `drop`, which takes it to shut it down.
     tokio: Option<tokio::runtime::Runtime>,
     session: Mutex<StateWatch>,
 }
 
-impl Runtime {
+impl BlockingRuntime {
     /// Connects to `hosts`, a connect string such as `h1:2181,h2:2181/app`, and blocks until the session is
     /// established.
     ///
     /// # Errors
-    /// See [`Runtime::connect_with`].
+    /// See [`BlockingRuntime::connect_with`].
     pub fn connect(hosts: impl AsRef<str>) -> Result<Self, Error> {
-        Runtime::connect_with(Client::builder().hosts(hosts))
+        BlockingRuntime::connect_with(Client::builder().hosts(hosts))
     }
 
     /// Connects with the given settings, and blocks until the session is established.
@@ -89,7 +89,7 @@ impl Runtime {
         // This runtime makes progress only inside `block_on`, so the session needs its own thread.
         let client = tokio.block_on(settings.dedicated_thread().connect())?;
         let background = BackgroundRuntime { tokio: Some(tokio), session: Mutex::new(client.states()) };
-        Ok(Runtime { client: Mutex::new(client), background })
+        Ok(BlockingRuntime { client: Mutex::new(client), background })
     }
 
     /// Blocks the current thread until `work` completes, and returns its result.
@@ -103,8 +103,8 @@ impl Runtime {
     /// # let tokio = tokio::runtime::Runtime::new()?;
     /// # let server = tokio.block_on(Server::start())?;
     /// # let hosts = server.connect_string();
-    /// use menagerie_recipes::{Counter, Error, blocking::Runtime};
-    /// let runtime = Runtime::connect(hosts)?;
+    /// use menagerie_recipes::{Counter, Error, blocking::BlockingRuntime};
+    /// let runtime = BlockingRuntime::connect(hosts)?;
     /// let changes = runtime.wait(async {
     ///     let visits = Counter::at("/visits");
     ///     Ok::<_, Error>((visits.add(1).await?, visits.add(1).await?))

@@ -30,7 +30,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
@@ -55,21 +55,21 @@ pub struct Latch {
     client: Option<Client>,
     path: String,
     count: u32,
-    parents: Parents,
+    parents: ParentPolicy,
 }
 
 impl Latch {
     /// Returns a handle for the latch at `path`. `count` is the initial count, used only if the latch does not exist
     /// yet.
     pub fn at(path: impl Into<String>, count: u32) -> Self {
-        Latch { client: None, path: path.into(), count, parents: Parents::default() }
+        Latch { client: None, path: path.into(), count, parents: ParentPolicy::default() }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are created. Defaults to [`Parents::Container`].
+    /// Sets how missing parent znodes are created. Defaults to [`ParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: Parents) -> Self {
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -109,8 +109,8 @@ impl Latch {
     }
 
     /// Waits until the count reaches zero. Returns a builder: set any options, then await it.
-    pub fn wait(&self) -> WaitForLatch {
-        WaitForLatch { latch: self.clone(), timeout: None }
+    pub fn wait(&self) -> LatchWaitBuilder {
+        LatchWaitBuilder { latch: self.clone(), timeout: None }
     }
 
     async fn wait_for_zero(&self) -> Result<(), Error> {
@@ -152,12 +152,12 @@ fn encode(count: u32) -> Bytes {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the wait does not start until this is awaited"]
-pub struct WaitForLatch {
+pub struct LatchWaitBuilder {
     latch: Latch,
     timeout: Option<Duration>,
 }
 
-impl WaitForLatch {
+impl LatchWaitBuilder {
     on_client!(latch.client);
 
     /// Fails with [`Error::Timeout`] if the count has not reached zero within `timeout`.
@@ -167,7 +167,7 @@ impl WaitForLatch {
     }
 }
 
-impl IntoFuture for WaitForLatch {
+impl IntoFuture for LatchWaitBuilder {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -181,7 +181,7 @@ impl IntoFuture for WaitForLatch {
     /// # Cancel safety
     /// Dropping the future leaves no watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let WaitForLatch { latch, timeout } = self;
+        let LatchWaitBuilder { latch, timeout } = self;
         let span = debug_span!("latch.wait", path = latch.path);
         let wait_timeout = WaitTimeout::new("latch", latch.client.as_ref(), &latch.path, timeout);
         Box::pin(async move { wait_timeout.apply(latch.wait_for_zero()).await }.instrument(span))

@@ -36,8 +36,8 @@
 //! | Keep a znode in place while the program runs | [`PersistentNode`] |
 //! | Wait until other processes are ready | [`Barrier`], [`DoubleBarrier`], [`Latch`] |
 //! | Share a counter, or generate unique numbers | [`Counter`], [`counter::IdAllocator`], [`Sequence`] |
-//! | Change configuration at run time | [`Shared`] for one value, [`Cache`] for a subtree |
-//! | Update several znodes atomically | [`Txn`], or [`two_phase`] if other systems must vote |
+//! | Change configuration at run time | [`SharedValue`] for one value, [`Cache`] for a subtree |
+//! | Update several znodes atomically | [`TxnRunner`], or [`two_phase`] if other systems must vote |
 //! | Migrate a tree's layout, applying each step once | [`Migration`] |
 //! | Reject writes that violate a rule | [`Schema`] |
 //!
@@ -49,10 +49,10 @@
 //!
 //! | Recipe | Guarantee | Curator / Kazoo equivalent | After a lost reply | After session expiry | Tested with |
 //! | --- | --- | --- | --- | --- | --- |
-//! | [`Lock`] | One holder, in FIFO order | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | Found by GUID | [`Held::lost`] resolves; not reacquired | Disconnects and cancellation at every await point |
+//! | [`Lock`] | One holder, in FIFO order | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | Found by GUID | [`HeldResource::lost`] resolves; not reacquired | Disconnects and cancellation at every await point |
 //! | [`RwLock`] | Many readers or one writer, in FIFO order | `InterProcessReadWriteLock` / `ReadLock`, `WriteLock` | Found by GUID; upgrades and downgrades are multis | Same as `Lock` | Disconnects and cancellation at every await point |
 //! | [`Semaphore`] | A limited number of holders, in FIFO order; multiple permits are acquired atomically | `InterProcessSemaphoreV2` / `Semaphore` | Found by GUID; one multi takes the permits and leaves the queue | Same as `Lock` | Disconnects and cancellation at every await point |
-//! | [`lock::Exclusive`] | One holder, in no particular order; a release wakes all waiters | – | Found by GUID | Same as `Lock` | Meant for teaching, and used for `/master` |
+//! | [`lock::ExclusiveLock`] | One holder, in no particular order; a release wakes all waiters | – | Found by GUID | Same as `Lock` | Meant for teaching, and used for `/master` |
 //! | [`Election`] | One leader, in FIFO order; epochs increase | `LeaderLatch`, `LeaderSelector` / `Election` | Found by GUID | [`Election::run`] campaigns again | Disconnects, session expiry |
 //! | [`Barrier`] | No waiter proceeds while the barrier is up | `DistributedBarrier` / `Barrier` | Found by GUID | A held barrier is lifted; waiters fail | Disconnects, session expiry |
 //! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left | Disconnects, session expiry |
@@ -61,14 +61,14 @@
 //! | [`Partition`] | One holder per item; items are spread evenly, and few move on a rebalance | – / `SetPartitioner` | Found by GUID | Each held item reports the loss; the member rejoins | Disconnects, session expiry |
 //! | [`PersistentNode`] | An ephemeral, persistent, container or TTL znode stays in place | `PersistentNode`, `PersistentTtlNode` / – | No duplicate znode | Recreated in a new session | Disconnects, session expiry |
 //! | [`Counter`], [`counter::IdAllocator`] | Each addition is applied once; no id is issued twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | Retried, applied once | [`Error::Indeterminate`] if a write was pending | Lost replies |
-//! | [`Shared`] | A versioned write replaces only the value that was read; readers eventually see the latest value | `SharedValue`, `SharedCount` / `DataWatch` | Retried, applied once | Continues in a new session | Disconnects, session expiry, invalid payloads |
+//! | [`SharedValue`] | A versioned write replaces only the value that was read; readers eventually see the latest value | `SharedValue`, `SharedCount` / `DataWatch` | Retried, applied once | Continues in a new session | Disconnects, session expiry, invalid payloads |
 //! | [`Queue`] | Each put is applied once; at-least-once delivery to one consumer at a time; only the current consumer can acknowledge | `DistributedQueue`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue` / `LockingQueue` | Puts and acknowledgements are retried, applied once | The item is redelivered | Disconnects, session expiry |
 //! | [`RateLimit`] | A limited number of permits per period, across all processes | – | Retried, applied once | Permits already taken stay used | Lost replies, contention |
 //! | [`Topic`] | Each message is published once, and read in order at least once | Curator's `pubsub` example / – | Retried, applied once | Subscriptions end, and can resume from a token | Disconnects, retention |
 //! | [`Cache`] | Every lasting change is seen, in order per znode; recreated znodes are detected | `CuratorCache` / `TreeCache` | Not applicable: it only reads | Reread in a new session | Disconnects, session expiry |
 //! | [`discovery`] | An instance is registered once, and stays registered while its session lives; resolvers track changes | `ServiceDiscovery`, `ServiceProvider` / – | No duplicate znode | Registered again in a new session | Disconnects, session expiry |
 //! | [`Sequence`] | Numbers are unique, and later calls get higher ones | – | Found by GUID, so no number is skipped | The sequence continues | Lost replies |
-//! | [`Txn`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | [`Error::Indeterminate`] if the outcome could not be checked | Lost replies, contention |
+//! | [`TxnRunner`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | [`Error::Indeterminate`] if the outcome could not be checked | Lost replies, contention |
 //! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | [`TwoPhaseTxn::resume`], or the participants decide | Lost replies, crashed coordinators and participants |
 //! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Applied steps persist | Lost replies, races, lost locks |
 //! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
@@ -128,9 +128,9 @@ pub use counter::Counter;
 pub use double_barrier::DoubleBarrier;
 pub use election::Election;
 pub use group::Group;
-pub use guard::fence::Fenced;
+pub use guard::fence::FencedMulti;
 pub use guard::fence::FencingToken;
-pub use guard::held::Held;
+pub use guard::held::HeldResource;
 pub use guard::monitor::{LossPolicy, LossSignal};
 pub use guard::revocation_request::RevocationRequest;
 pub use latch::Latch;
@@ -145,8 +145,8 @@ pub use partition::Partition;
 pub use persistent_node::PersistentNode;
 pub use queue::Queue;
 pub use rate_limit::RateLimit;
-pub use reliable_write::parents::Parents;
-pub use reliable_write::protected::Naming;
+pub use reliable_write::parents::ParentPolicy;
+pub use reliable_write::protected::LockNaming;
 pub use rw_lock::RwLock;
 pub use schema::Schema;
 pub use semaphore::Semaphore;
@@ -154,13 +154,13 @@ pub use sequence::Sequence;
 pub use session::ambient;
 pub use session::ambient::{init, with_client};
 pub use session::renewal::ensure_session;
-pub use shared::Shared;
+pub use shared::SharedValue;
 pub use topic::Topic;
 pub use two_phase::TwoPhaseTxn;
-pub use txn::Txn;
-pub use wait_queue::contenders::{Contender, Contenders};
+pub use txn::TxnRunner;
+pub use wait_queue::contenders::{ContenderInfo, ContenderStream};
 pub use wait_queue::ticket::Ticket;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -1,9 +1,9 @@
 //! A znode that is recreated automatically if it is deleted or its session expires.
 //!
 //! ```
-//! use menagerie_recipes::{PersistentNode, presence::NodeKind};
+//! use menagerie_recipes::{PersistentNode, persistent_node::PersistentNodeKind};
 //! # menagerie_recipes::testing::doc_example(async |client| {
-//! let node = PersistentNode::start("/services/web/host-7", NodeKind::Ephemeral, "10.0.0.7:80").await?;
+//! let node = PersistentNode::start("/services/web/host-7", PersistentNodeKind::Ephemeral, "10.0.0.7:80").await?;
 //! client.delete(node.path(), -1).await?; // simulate an accidental delete
 //! node.set("10.0.0.7:8080").await?;
 //! assert_eq!(client.get_data(node.path()).await?.0, "10.0.0.7:8080");
@@ -38,8 +38,8 @@ use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{KeepAliveGuard, NodeKeeper};
 use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::renewal::ensure_session;
 use crate::session::timeout::WaitTimeout;
@@ -54,8 +54,8 @@ const TOUCHES_PER_TTL: u32 = 2;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
-/// let node = PersistentNode::start("/status", NodeKind::Persistent, "draining")
+/// use menagerie_recipes::persistent_node::{PersistentNodeKind, PersistentNode};
+/// let node = PersistentNode::start("/status", PersistentNodeKind::Persistent, "draining")
 ///     .on(&client)
 ///     .timeout(Duration::from_secs(60))
 ///     .await?;
@@ -65,7 +65,7 @@ const TOUCHES_PER_TTL: u32 = 2;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum NodeKind {
+pub enum PersistentNodeKind {
     /// An ephemeral znode, which is deleted when the session ends.
     Ephemeral,
     /// A persistent znode, which remains indefinitely.
@@ -87,12 +87,12 @@ type RemovedSignal = oneshot::Sender<()>;
 ///
 /// Dropping the handle deletes the znode in the background.
 ///
-/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](StartPersistentNode::on).
+/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](PersistentNodeBuilder::on).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
-/// let node = PersistentNode::start("/status", NodeKind::Ephemeral, "host-7").on(&client).await?;
+/// use menagerie_recipes::persistent_node::{PersistentNodeKind, PersistentNode};
+/// let node = PersistentNode::start("/status", PersistentNodeKind::Ephemeral, "host-7").on(&client).await?;
 /// node.set("host-7, busy").await?;
 /// assert_eq!(client.get_data("/status").await?.0, "host-7, busy");
 /// node.remove().await?;
@@ -103,7 +103,8 @@ type RemovedSignal = oneshot::Sender<()>;
 #[must_use = "dropping the handle deletes the znode"]
 pub struct PersistentNode {
     node: NodeKeeper,
-    /// Set only for a TTL znode. Dropping it stops the periodic writes and deletes the `touch` child.
+    /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
+    /// it stops the periodic writes and deletes the `touch` child.
     touching: Option<oneshot::Sender<RemovedSignal>>,
 }
 
@@ -111,8 +112,8 @@ impl PersistentNode {
     /// Creates a znode at `path` and keeps it in place.
     ///
     /// Returns a builder: set any options, then await it to get the handle.
-    pub fn start(path: impl Into<String>, kind: NodeKind, data: impl Into<Bytes>) -> StartPersistentNode {
-        StartPersistentNode::new(path.into(), kind, data.into())
+    pub fn start(path: impl Into<String>, kind: PersistentNodeKind, data: impl Into<Bytes>) -> PersistentNodeBuilder {
+        PersistentNodeBuilder::new(path.into(), kind, data.into())
     }
 
     /// Returns the path of the znode.
@@ -160,10 +161,10 @@ impl PersistentNode {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Parents, presence::{NodeKind, PersistentNode}};
-/// let builder = PersistentNode::start("/services/web", NodeKind::Ephemeral, "10.0.0.7:80")
+/// use menagerie_recipes::{ParentPolicy, persistent_node::{PersistentNodeKind, PersistentNode}};
+/// let builder = PersistentNode::start("/services/web", PersistentNodeKind::Ephemeral, "10.0.0.7:80")
 ///     .on(&client)
-///     .parents(Parents::Persistent);
+///     .parents(ParentPolicy::Persistent);
 /// assert!(client.exists("/services").await?.is_none(), "nothing is created yet");
 /// let web = builder.await?;
 /// assert_eq!(client.get_data(web.path()).await?.0, "10.0.0.7:80");
@@ -171,20 +172,20 @@ impl PersistentNode {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the znode is not created until this is awaited"]
-pub struct StartPersistentNode {
+pub struct PersistentNodeBuilder {
     client: Option<Client>,
     path: String,
-    kind: NodeKind,
+    kind: PersistentNodeKind,
     data: Bytes,
-    parents: Parents,
+    parents: ParentPolicy,
     on_conflict: OnConflict,
     timeout: Option<Duration>,
 }
 
-impl StartPersistentNode {
-    fn new(path: String, kind: NodeKind, data: Bytes) -> Self {
-        let (parents, on_conflict) = (Parents::default(), OnConflict::default());
-        StartPersistentNode { client: None, path, kind, data, parents, on_conflict, timeout: None }
+impl PersistentNodeBuilder {
+    fn new(path: String, kind: PersistentNodeKind, data: Bytes) -> Self {
+        let (parents, on_conflict) = (ParentPolicy::default(), OnConflict::default());
+        PersistentNodeBuilder { client: None, path, kind, data, parents, on_conflict, timeout: None }
     }
 
     on_client!(client);
@@ -202,18 +203,18 @@ impl StartPersistentNode {
 
     async fn begin(self) -> Result<PersistentNode, Error> {
         let client = ambient::resolve(self.client, &self.path).await?;
-        let StartPersistentNode { path, kind, data, parents, on_conflict, .. } = self;
+        let PersistentNodeBuilder { path, kind, data, parents, on_conflict, .. } = self;
         let (mode, ttl) = match kind {
-            NodeKind::Ephemeral => (CreateMode::Ephemeral, None),
-            NodeKind::Persistent => (CreateMode::Persistent, None),
-            NodeKind::Container => (CreateMode::Container, None),
+            PersistentNodeKind::Ephemeral => (CreateMode::Ephemeral, None),
+            PersistentNodeKind::Persistent => (CreateMode::Persistent, None),
+            PersistentNodeKind::Container => (CreateMode::Container, None),
             // Give the parent its own TTL, so that it does not leak if the process dies before creating the child.
-            NodeKind::Ttl(ttl) => (CreateMode::Persistent, Some(ttl)),
+            PersistentNodeKind::Ttl(ttl) => (CreateMode::Persistent, Some(ttl)),
         };
         let child = path::join(&path, TOUCH);
         let mut node =
             NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
-        node.established().await?;
+        node.wait_until_created().await?;
         let touching = if let Some(ttl) = ttl {
             Some(start_touching(&client, child, ttl, node.keep_alive()).await?)
         } else {
@@ -223,7 +224,7 @@ impl StartPersistentNode {
     }
 }
 
-impl IntoFuture for StartPersistentNode {
+impl IntoFuture for PersistentNodeBuilder {
     type Output = Result<PersistentNode, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -232,7 +233,7 @@ impl IntoFuture for StartPersistentNode {
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = WaitTimeout::new("presence", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = WaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))
     }
 }
@@ -254,15 +255,15 @@ async fn start_touching(
     Ok(stop_tx)
 }
 
-fn arm_child_cleanup(client: &Client, child: &str) -> Cleanup {
-    Cleanup::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(child.to_owned())).retry_after_expiry()
+fn arm_child_cleanup(client: &Client, child: &str) -> CleanupGuard {
+    CleanupGuard::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(child.to_owned())).retry_after_expiry()
 }
 
 async fn keep_touching(
     mut client: Client,
     child: String,
     ttl: Duration,
-    mut cleanup: Cleanup,
+    mut cleanup: CleanupGuard,
     stop_rx: oneshot::Receiver<RemovedSignal>,
     keep_parent: KeepAliveGuard,
 ) {

@@ -47,7 +47,7 @@ use menagerie_core::wire::Stat;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 
@@ -76,22 +76,22 @@ pub struct RateLimit {
     path: String,
     count: u32,
     per: Duration,
-    parents: Parents,
+    parents: ParentPolicy,
     clock: ServerClock,
 }
 
 impl RateLimit {
     /// Creates a handle for the limit at `path`, which allows `count` permits in each period `per`.
     pub fn at(path: impl Into<String>, count: u32, per: Duration) -> Self {
-        let (parents, clock) = (Parents::default(), ServerClock::default());
+        let (parents, clock) = (ParentPolicy::default(), ServerClock::default());
         RateLimit { client: None, path: path.into(), count, per, parents, clock }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
+    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: Parents) -> Self {
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -156,7 +156,7 @@ impl RateLimit {
             return Ok(Some(Duration::from_millis(now_ms)));
         }
         match until_answered(|| client.set_data(&self.path, data.clone(), Version::Is(stat.version))).await {
-            Ok(written) => drop(self.clock.set(&written)),
+            Ok(written) => drop(self.clock.record_sample(&written)),
             Err(error) if error.is_bad_version() || error.is_no_node() => {}
             Err(error) => return Err(error.into()),
         }

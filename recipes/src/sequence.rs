@@ -34,8 +34,8 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::number::{is_overflowed, short_synthetic_number};
-use crate::reliable_write::parents::Parents;
-use crate::reliable_write::protected::{NameKind, Naming, NamingScheme as _};
+use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::protected::{ChildNameKind, LockNaming, NamingScheme as _};
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::queue::WaitQueue;
 
@@ -58,13 +58,13 @@ pub struct Sequence(());
 
 impl Sequence {
     /// Generates the next name in the sequence at `path`. Returns a builder: set any options, then await it.
-    pub fn next(path: impl Into<String>) -> NextName {
+    pub fn next(path: impl Into<String>) -> UniqueNameBuilder {
         Sequence::at(path).next()
     }
 
     /// Returns a reusable handle for the sequence at `path`.
-    pub fn at(path: impl Into<String>) -> BoundSequence {
-        BoundSequence { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> SequenceHandle {
+        SequenceHandle { client: None, path: path.into() }
     }
 }
 
@@ -78,17 +78,17 @@ impl Sequence {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundSequence {
+pub struct SequenceHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundSequence {
+impl SequenceHandle {
     on_client!(client);
 
     /// Generates the next name. Returns a builder: set any options, then await it.
-    pub fn next(&self) -> NextName {
-        NextName { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
+    pub fn next(&self) -> UniqueNameBuilder {
+        UniqueNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
     }
 }
 
@@ -133,13 +133,13 @@ impl fmt::Display for UniqueName {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no name is generated until this is awaited"]
-pub struct NextName {
+pub struct UniqueNameBuilder {
     client: Option<Client>,
     path: String,
     prefix: String,
 }
 
-impl NextName {
+impl UniqueNameBuilder {
     on_client!(client);
 
     /// Sets the text that precedes the number. Empty by default.
@@ -152,19 +152,19 @@ impl NextName {
 
     async fn get(self) -> Result<UniqueName, Error> {
         let client = ambient::resolve(self.client, &self.path).await?;
-        let naming = Naming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
+        let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
             directory: self.path,
             naming: naming.clone(),
             payload: Bytes::new(),
-            parents: Parents::Persistent,
-            recipe: "names",
+            parents: ParentPolicy::Persistent,
+            recipe: "sequence",
         };
         // Only the entry's sequence number is needed. The entry is dropped without waiting in the queue.
         let entry = queue.enqueue().await?;
         match naming.classify(path::name(entry.path())) {
-            NameKind::Contender(sequence) => {
+            ChildNameKind::Contender(sequence) => {
                 let number =
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
                 Ok(UniqueName { number, text: format!("{}{number:010}", self.prefix) })
@@ -174,7 +174,7 @@ impl NextName {
     }
 }
 
-impl IntoFuture for NextName {
+impl IntoFuture for UniqueNameBuilder {
     type Output = Result<UniqueName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -186,7 +186,7 @@ impl IntoFuture for NextName {
     /// - [`Error::SessionExpired`] if the session has expired.
     /// - [`Error::Client`] if the server rejects a request, for example with `NOAUTH`.
     fn into_future(self) -> Self::IntoFuture {
-        let span = debug_span!("names.next", path = self.path);
+        let span = debug_span!("sequence.next", path = self.path);
         Box::pin(self.get().instrument(span))
     }
 }

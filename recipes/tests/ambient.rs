@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, Service, TestResult, expire_and_wait, soon, start_with_client,
+    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, TestResult, TestService, expire_and_wait, soon, start_with_client,
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::{Error, Lock, LossPolicy, ambient, ensure_session, init};
@@ -11,7 +11,7 @@ use menagerie_recipes::{Error, Lock, LossPolicy, ambient, ensure_session, init};
 /// of using the hosts and chroot of the client passed to `init`.
 #[tokio::test]
 async fn expired_ambient_client_is_replaced_with_the_same_settings() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("app");
     service.create_znode(&path).await?;
     let client = Client::builder()

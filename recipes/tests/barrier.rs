@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
-    start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -22,7 +22,7 @@ fn enter(client: &Client, path: &str, n: usize) -> JoinHandle<Result<DoubleBarri
 
 #[tokio::test]
 async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("barrier");
     let (client, other) = (service.client().await?, service.client().await?);
     let barrier = Barrier::at(&path).on(&other);
@@ -62,7 +62,7 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
 
 #[tokio::test]
 async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persists() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (held, raised) = (service.path("held"), service.path("raised"));
     let (client, other) = (service.client().await?, service.client().await?);
     let guard = Barrier::hold(&held).on(&client).await?;
@@ -108,15 +108,15 @@ async fn barrier_operations_survive_lost_replies() -> TestResult {
     let barrier = Barrier::at(&path).on(&client);
     barrier.hold().await?.lift().await?;
     for op in [OpCode::Create2, OpCode::GetData] {
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         let guard = soon("hold succeeds despite a lost reply", barrier.hold().into_future()).await??;
         // The holder's own watch request is sent after `hold` returns, so the fault may not have fired yet.
         wait_for_fault(&proxy).await?;
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("lift succeeds despite a lost reply", guard.lift()).await??;
         assert!(client.exists(&path).await?.is_none());
     }
-    proxy.inject(Fault::BeforeReply(OpCode::Create2));
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     soon("raise succeeds despite a lost reply", barrier.raise()).await??;
     assert!(!proxy.is_armed() && client.exists(&path).await?.is_some());
     Ok(())
@@ -126,11 +126,11 @@ async fn barrier_operations_survive_lost_replies() -> TestResult {
 /// barrier that another client had raised in the meantime.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let service = TestService::start().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let path = service.path("barrier");
     let (barrier, other) = (Barrier::at(&path).on(&proxy.client().await?), service.client().await?);
-    for fault in [Fault::BeforeReply(OpCode::Delete), Fault::BeforeRequest(OpCode::Delete)] {
+    for fault in [ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeRequest(OpCode::Delete)] {
         for is_raised_again in [false, true] {
             barrier.raise().await?;
             proxy.inject_partition(fault);
@@ -157,7 +157,7 @@ async fn retried_lift_does_not_remove_a_newer_barrier() -> TestResult {
 async fn double_barrier_waits_for_all_participants_on_enter_and_leave() -> TestResult {
     const MEMBERS: usize = 5;
     const ROUNDS: usize = 4;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("double");
     let (arrived, left) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let mut members = Vec::new();
@@ -200,7 +200,7 @@ async fn scenario_16_slow_participant_enters_after_the_others_have_left() -> Tes
     // The remaining children are the slow participant and `ready`.
     wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
-    // The slow participant enters even if another client deletes `ready`.
+    // The slow participant enters even if another client deletes the `ready` znode.
     fast.delete(&format!("{path}/ready"), Version::Any).await?;
     proxy.heal();
     let inside = soon("the slow participant enters", waiting).await???;
@@ -211,7 +211,7 @@ async fn scenario_16_slow_participant_enters_after_the_others_have_left() -> Tes
 
 #[tokio::test]
 async fn scenario_16_stale_ready_znode_does_not_open_the_barrier() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("double");
     let (client, dying) = (service.client().await?, service.client().await?);
     // Leave a stale `ready` znode, first as a crashed Curator participant does and then as a crashed Menagerie
@@ -276,11 +276,11 @@ async fn scenario_16_abandoned_entries_are_not_counted() -> TestResult {
     Ok(())
 }
 
-/// Regression test: `ready` was left behind. Its parent container was then never empty and was not reaped unless the
-/// barrier was used again.
+/// Regression test: a double barrier's `ready` znode was left behind. Its parent container was then never empty and was
+/// not reaped unless the barrier was used again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_participant_always_removes_the_ready_znode() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (path, others) = (service.path("double"), service.path("others"));
     let (client, proxy) = service.client_with_proxy().await?;
     let other = service.client().await?;
@@ -290,7 +290,7 @@ async fn last_participant_always_removes_the_ready_znode() -> TestResult {
             (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
         drop(second);
         wait_for_children(&service, &path, 2).await?;
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         drop(first);
         wait_for_children(&service, &path, 0).await?;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
@@ -350,7 +350,7 @@ async fn scenario_16_enter_and_leave_survive_a_reconnect() -> TestResult {
 
 #[tokio::test]
 async fn expired_participant_counts_as_having_left() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("double");
     let (client, dying) = (service.client().await?, service.client().await?);
     let (first, second) = (enter(&client, &path, 2), enter(&dying, &path, 2));
@@ -375,11 +375,11 @@ async fn lost_reply_does_not_duplicate_a_participant_or_reopen_the_barrier() -> 
     let barrier = DoubleBarrier::at(&path).on(&client);
     barrier.enter(1).await?.leave().await?;
     for op in [OpCode::Create2, OpCode::Multi, OpCode::GetChildren2, OpCode::Exists] {
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         let inside = soon("enter succeeds despite a lost reply", barrier.enter(1).into_future()).await??;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         assert_eq!(service.children(&path).await?.len(), 2);
-        proxy.inject_all([Fault::BeforeReply(OpCode::Delete), Fault::BeforeReply(OpCode::Multi)]);
+        proxy.inject_all([ProxyFault::BeforeReply(OpCode::Delete), ProxyFault::BeforeReply(OpCode::Multi)]);
         soon("leave succeeds despite a lost reply", inside.leave()).await??;
         assert!(!proxy.is_armed());
         assert!(service.children(&path).await?.is_empty());
@@ -392,7 +392,7 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
     const MAX_POLLS: usize = 60;
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("double");
-    for fault in [None, Some(Fault::BeforeReply(OpCode::Create2)), Some(Fault::BeforeReply(OpCode::Multi))] {
+    for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Multi))] {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);

@@ -1,30 +1,30 @@
-//! Tests for `blocking::Runtime`, which runs recipes from threads outside an async runtime.
+//! Tests for `blocking::BlockingRuntime`, which runs recipes from threads outside an async runtime.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
 use std::thread;
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, Service, TestResult, WAIT_TIMEOUT, eventually, expire_and_wait,
+    LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_and_wait,
 };
 use menagerie_core::client::Client;
-use menagerie_recipes::blocking::Runtime;
+use menagerie_recipes::blocking::BlockingRuntime;
 use menagerie_recipes::{Counter, Election, Error, Lock, LossReason, Queue};
 
 /// Starts a service and returns it with the Tokio runtime that runs it.
-fn start() -> TestResult<(tokio::runtime::Runtime, Service)> {
-    let servers = tokio::runtime::Runtime::new()?;
-    let service = servers.block_on(Service::start())?;
-    Ok((servers, service))
+fn start() -> TestResult<(tokio::runtime::Runtime, TestService)> {
+    let server_runtime = tokio::runtime::Runtime::new()?;
+    let service = server_runtime.block_on(TestService::start())?;
+    Ok((server_runtime, service))
 }
 
-fn connect(service: &Service) -> Result<Runtime, Error> {
-    Runtime::connect_with(Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT))
+fn connect(service: &TestService) -> Result<BlockingRuntime, Error> {
+    BlockingRuntime::connect_with(Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT))
 }
 
 #[test]
 fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
-    let (servers, service) = start()?;
+    let (server_runtime, service) = start()?;
     let (first, second) = (connect(&service)?, connect(&service)?);
     let (path, leader) = (service.path("lock"), service.path("leader"));
     let guard = first.wait(Lock::acquire(&path))?;
@@ -35,7 +35,7 @@ fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
     drop((guard, leadership));
     // The releases must happen in the background: nothing calls `wait` on `second`, and its session is too long to
     // expire.
-    servers.block_on(async {
+    server_runtime.block_on(async {
         eventually("the lock is free", || service.children(&path), Vec::is_empty).await?;
         eventually("the leadership is released", || service.children(&leader), Vec::is_empty).await
     })?;
@@ -44,9 +44,9 @@ fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
 
 #[test]
 fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
-    let (_servers, service) = start()?;
+    let (_server_runtime, service) = start()?;
     let settings = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT);
-    let runtime = Runtime::connect_with(settings)?;
+    let runtime = BlockingRuntime::connect_with(settings)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;
     thread::sleep(runtime.client().negotiated_timeout() * 3 / 2);
@@ -58,7 +58,7 @@ fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
 
 #[test]
 fn threads_share_a_runtime() -> TestResult {
-    let (_servers, service) = start()?;
+    let (_server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let (path, lock) = (service.path("count"), service.path("lock"));
     thread::scope(|scope| -> TestResult {
@@ -81,7 +81,7 @@ fn threads_share_a_runtime() -> TestResult {
 
 #[test]
 fn wait_accepts_client_and_queue_futures() -> TestResult {
-    let (_servers, service) = start()?;
+    let (_server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let client = runtime.client();
     let missing = runtime.wait(client.get_data(&service.path("nothing")));
@@ -96,22 +96,22 @@ fn wait_accepts_client_and_queue_futures() -> TestResult {
 
 #[test]
 fn use_in_an_async_context_fails_without_panicking() -> TestResult {
-    let (servers, service) = start()?;
+    let (server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let assert_rejected = |outcome: Result<(), Error>| match outcome {
-        Err(Error::Invalid(why)) => assert!(why.contains("await the recipe instead"), "{why}"),
+        Err(Error::Invalid(message)) => assert!(message.contains("await the recipe instead"), "{message}"),
         other => panic!("{other:?}"),
     };
     let lock = service.path("lock");
-    servers.block_on(async {
-        assert_rejected(Runtime::connect(service.hosts()).map(drop));
+    server_runtime.block_on(async {
+        assert_rejected(BlockingRuntime::connect(service.hosts()).map(drop));
         assert_rejected(runtime.wait(Lock::acquire(&lock)).map(drop));
     });
     let inside = runtime.wait(async { runtime.wait(Lock::acquire(&lock)).map(drop) });
     assert_rejected(inside);
-    // Dropping the `Runtime` inside an async context still closes its session.
+    // Dropping the `BlockingRuntime` inside an async context still closes its session.
     let guard = runtime.wait(Lock::acquire(&lock))?;
-    servers.block_on(async {
+    server_runtime.block_on(async {
         drop(runtime);
         eventually("the lock is free", || service.children(&lock), Vec::is_empty).await
     })?;
@@ -121,14 +121,14 @@ fn use_in_an_async_context_fails_without_panicking() -> TestResult {
 
 #[test]
 fn drop_finishes_pending_releases_before_closing_the_session() -> TestResult {
-    let (servers, service) = start()?;
+    let (server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let lock = service.path("lock");
     let member = runtime.wait(Lock::acquire(&lock))?;
     let durable = runtime.wait(Lock::acquire(service.path("durable")).durable("host-7"))?;
     let session = runtime.client().session().ok_or("no session")?;
     drop((member, durable, runtime));
-    servers.block_on(async {
+    server_runtime.block_on(async {
         assert_eq!(service.children(&lock).await?, [""; 0]);
         assert_eq!(
             service.children(&service.path("durable")).await?,
@@ -143,11 +143,11 @@ fn drop_finishes_pending_releases_before_closing_the_session() -> TestResult {
 
 #[test]
 fn drop_completes_when_the_server_is_down() -> TestResult {
-    let (servers, service) = start()?;
+    let (server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lost = guard.lost();
-    drop((service, servers));
+    drop((service, server_runtime));
     let (done, ended) = std::sync::mpsc::channel();
     thread::spawn(move || {
         drop((guard, runtime));
@@ -160,11 +160,11 @@ fn drop_completes_when_the_server_is_down() -> TestResult {
 
 #[test]
 fn wait_uses_a_new_session_after_expiry() -> TestResult {
-    let (servers, service) = start()?;
+    let (server_runtime, service) = start()?;
     let runtime = connect(&service)?;
     let (client, path) = (runtime.client(), service.path("lock"));
     let guard = runtime.wait(Lock::acquire(&path))?;
-    servers.block_on(expire_and_wait(&service, &client))?;
+    server_runtime.block_on(expire_and_wait(&service, &client))?;
     assert!(!guard.is_valid());
     let again = runtime.wait(Lock::acquire(&path).timeout(WAIT_TIMEOUT))?;
     assert!(again.is_valid() && again.client().session_id() != client.session_id());

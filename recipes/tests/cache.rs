@@ -3,24 +3,24 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, wait_for_fault};
+use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, wait_for_fault};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::cache::{Cache, CacheBuilder, Event, Events, Snapshot};
+use menagerie_recipes::cache::{Cache, CacheBuilder, CacheEvent, CacheEventStream, CacheSnapshot};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::{Error, with_client};
 
 /// A copy of the cached tree that is rebuilt from events alone.
 #[derive(Debug, Default)]
-struct EventMirror {
+struct CacheMirror {
     known: BTreeMap<String, String>,
     /// A short description of each event received.
     log: Vec<String>,
 }
 
-impl EventMirror {
+impl CacheMirror {
     /// Applies events until one has the description `wanted`.
-    async fn apply_until(&mut self, events: &mut Events<String>, wanted: &str) -> TestResult {
+    async fn apply_until(&mut self, events: &mut CacheEventStream<String>, wanted: &str) -> TestResult {
         loop {
             let event = soon(&format!("event {wanted} arrives after {:?}", self.log), events.next())
                 .await?
@@ -36,25 +36,25 @@ impl EventMirror {
         }
     }
 
-    fn apply(&mut self, event: Event<String>) -> TestResult<String> {
+    fn apply(&mut self, event: CacheEvent<String>) -> TestResult<String> {
         Ok(match event {
-            Event::Added(node) => {
+            CacheEvent::Added(node) => {
                 let before = self.known.insert(node.path.to_string(), node.value.clone());
                 assert_eq!(before, None, "{} was added twice", node.path);
                 format!("+{}={}", name(&node.path), node.value)
             }
-            Event::Updated { old, new } => {
+            CacheEvent::Updated { old, new } => {
                 assert_eq!((&old.path, old.stat.czxid), (&new.path, new.stat.czxid));
                 let before = self.known.insert(new.path.to_string(), new.value.clone());
                 assert_eq!(before.as_ref(), Some(&old.value));
                 format!("{}={}", name(&new.path), new.value)
             }
-            Event::Removed(node) => {
+            CacheEvent::Removed(node) => {
                 assert_eq!(self.known.remove(&*node.path).as_ref(), Some(&node.value));
                 format!("-{}", name(&node.path))
             }
-            Event::Suspended => "Suspended".to_owned(),
-            Event::Resynced => "Resynced".to_owned(),
+            CacheEvent::Suspended => "Suspended".to_owned(),
+            CacheEvent::Resynced => "Resynced".to_owned(),
             event => return Err(format!("unexpected event: {event:?}").into()),
         })
     }
@@ -72,12 +72,12 @@ fn text_cache(client: &Client, path: &str) -> CacheBuilder<String> {
     CacheBuilder::new(path, Text).on(client)
 }
 
-fn contents(snapshot: &Snapshot<String>) -> BTreeMap<String, String> {
+fn contents(snapshot: &CacheSnapshot<String>) -> BTreeMap<String, String> {
     snapshot.iter().map(|node| (node.path.to_string(), node.value.clone())).collect()
 }
 
 /// Reads the subtree at `root` directly from the server.
-async fn read_subtree(service: &Service, root: &str) -> TestResult<BTreeMap<String, String>> {
+async fn read_subtree(service: &TestService, root: &str) -> TestResult<BTreeMap<String, String>> {
     let client = service.client().await?;
     client.sync(root).await?;
     let mut found = BTreeMap::new();
@@ -102,7 +102,7 @@ async fn create(client: &Client, path: &str, data: &str) -> TestResult {
 }
 
 /// Creates a root znode with the descendants `a`, `b` and `a/c`, and returns its path.
-async fn create_tree(service: &Service, client: &Client) -> TestResult<String> {
+async fn create_tree(service: &TestService, client: &Client) -> TestResult<String> {
     let root = service.path("tree");
     service.create_znode(&root).await?;
     client.set_data(&root, "r", Version::Any).await?;
@@ -162,7 +162,7 @@ async fn replaying_events_reproduces_the_snapshot() -> TestResult {
     let (service, client) = start_with_client().await?;
     let root = create_tree(&service, &client).await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut early, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut early, mut mirror) = (cache.events(), CacheMirror::default());
     soon("the cache is ready", cache.ready()).await??;
     // Write faster than the cache can read. Later changes overwrite some of the earlier ones.
     let writer = service.client().await?;
@@ -180,7 +180,7 @@ async fn replaying_events_reproduces_the_snapshot() -> TestResult {
     mirror.apply_until(&mut early, "+z-end=!").await?;
     assert_eq!(mirror.known, read_subtree(&service, &root).await?);
     // A late subscriber first receives the current contents as events.
-    let (mut late, mut late_mirror) = (cache.events(), EventMirror::default());
+    let (mut late, mut late_mirror) = (cache.events(), CacheMirror::default());
     late_mirror.apply_until(&mut late, "Resynced").await?;
     assert_eq!(late_mirror.known, contents(&cache.snapshot()));
     Ok(())
@@ -193,7 +193,7 @@ async fn cache_waits_for_a_missing_root() -> TestResult {
     let cache = text_cache(&client, &root).await?;
     soon("the cache is ready although its root is missing", cache.ready()).await??;
     assert!(cache.snapshot().is_empty());
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     service.create_znode(&root).await?;
     create(&client, &format!("{root}/x"), "1").await?;
@@ -208,7 +208,7 @@ async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> Test
     let root = create_tree(&service, &client).await?;
     let bad = format!("{root}/a");
     let cache = text_cache(&client, &root).depth(1).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
 
@@ -218,12 +218,12 @@ async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> Test
     assert_eq!(mirror.take_log(), ["-a".to_owned(), message]);
     let snapshot = cache.snapshot();
     assert!(snapshot.get(&bad).is_none() && snapshot.len() == 2);
-    assert!(snapshot.bad().all(|(path, error)| path == bad && matches!(error, Error::Payload { .. })));
-    assert_eq!(snapshot.bad().count(), 1);
+    assert!(snapshot.unreadable().all(|(path, error)| path == bad && matches!(error, Error::Payload { .. })));
+    assert_eq!(snapshot.unreadable().count(), 1);
 
     client.set_data(&bad, "good again", Version::Any).await?;
     mirror.apply_until(&mut events, "+a=good again").await?;
-    assert_eq!(cache.snapshot().bad().count(), 0);
+    assert_eq!(cache.snapshot().unreadable().count(), 0);
     Ok(())
 }
 
@@ -233,20 +233,21 @@ async fn unreadable_znode_yields_an_error() -> TestResult {
     let root = create_tree(&service, &client).await?;
     service.set_permissions(&format!("{root}/a"), "cdwa").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     assert_eq!(mirror.take_log(), ["+tree=r", &format!("GetData {root}/a: NOAUTH"), "+b=2", "Resynced"]);
     Ok(())
 }
 
-/// The recreated znode has the same version and the same data. Only its `czxid` shows that it is new.
+/// The cache must detect a znode that was deleted and recreated during a partition. The new znode has the same version
+/// and data, so only its `czxid` differs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestResult {
     let (service, other) = start_with_client().await?;
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     let old = cache.get(&format!("{root}/b")).ok_or("no b")?;
     mirror.take_log();
@@ -265,7 +266,7 @@ async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestRes
     assert_eq!((new.stat.czxid, new.value.as_str()), (stat.czxid, "2"));
     assert!(cache.is_current());
     // Regression test: a late subscriber first received `Suspended` for a disconnection that had already ended.
-    let mut late = EventMirror::default();
+    let mut late = CacheMirror::default();
     late.apply_until(&mut cache.events(), "Resynced").await?;
     assert!(late.take_log().iter().all(|description| description != "Suspended"));
     Ok(())
@@ -278,7 +279,7 @@ async fn scenario_21_cache_resyncs_after_each_reconnect() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     let session = client.session_id();
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     for round in 0..5 {
         proxy.partition().await;
@@ -305,7 +306,7 @@ async fn data_read_before_a_disconnect_is_not_reported_as_current() -> TestResul
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for round in 0..10 {
-        proxy.inject_partition(Fault::BeforeRequest(OpCode::GetChildren));
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren));
         let cache = text_cache(&client, &root).await?;
         // The fault fires after the root's data is read and before its children are listed.
         wait_for_fault(&proxy).await?;
@@ -323,12 +324,12 @@ async fn initial_load_survives_connection_loss() -> TestResult {
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for op in [OpCode::AddWatch, OpCode::GetData, OpCode::GetChildren] {
-        for fault in [Fault::BeforeRequest(op), Fault::BeforeReply(op)] {
+        for fault in [ProxyFault::BeforeRequest(op), ProxyFault::BeforeReply(op)] {
             proxy.inject(fault);
             let cache = text_cache(&client, &root).await?;
             soon("the cache is ready", cache.ready()).await??;
             assert!(!proxy.is_armed(), "{fault:?} did not fire");
-            let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+            let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
             let new = format!("{root}/{}", uuid::Uuid::new_v4());
             create(&other, &new, "").await?;
             mirror.apply_until(&mut events, &format!("+{}=", name(&new))).await?;
@@ -348,7 +349,7 @@ async fn scenario_15_cache_follows_a_reaped_and_recreated_root() -> TestResult {
     client.create(&root, "", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "1").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     client.delete(&format!("{root}/a"), Version::Any).await?;
@@ -368,7 +369,7 @@ async fn cache_resyncs_in_a_new_session() -> TestResult {
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = with_client(client.clone(), CacheBuilder::new(&root, Text).into_future()).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     proxy.partition().await;
@@ -388,7 +389,7 @@ async fn cache_stops_when_its_client_is_closed() -> TestResult {
     let (service, client) = start_with_client().await?;
     let root = create_tree(&service, &client).await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     client.close().await?;
     let mut ended = false;
@@ -414,7 +415,7 @@ async fn dropped_cache_releases_its_watch_and_session() -> TestResult {
     drop(cache);
     // An event stream alone keeps the cache running.
     create(&client, &format!("{root}/late"), "").await?;
-    EventMirror::default().apply_until(&mut events, "+late=").await?;
+    CacheMirror::default().apply_until(&mut events, "+late=").await?;
     drop(events);
     service.assert_no_watches().await?;
     let one_node = text_cache(&client, &root).depth(0).await?;
@@ -434,22 +435,22 @@ async fn payloads_are_json_by_default() -> TestResult {
     let cache = Cache::<Vec<u8>>::at(&root).on(&client).await?;
     soon("the cache is ready", cache.ready()).await??;
     assert_eq!(cache.get(&format!("{root}/x")).ok_or("no x")?.value, [1, 2]);
-    assert_eq!(cache.snapshot().bad().count(), 1, "the root's data must fail to decode as a list");
+    assert_eq!(cache.snapshot().unreadable().count(), 1, "the root's data must fail to decode as a list");
     let below = Cache::<Vec<u8>>::at(&root).on(&client).without_root().await?;
     let mut events = below.events();
-    let next = async |events: &mut Events<Vec<u8>>| {
+    let next = async |events: &mut CacheEventStream<Vec<u8>>| {
         soon("an event arrives", events.next()).await?.ok_or("no more events")?.map_err(Into::into)
     };
     let event: TestResult<_> = next(&mut events).await;
-    assert!(matches!(event?, Event::Added(node) if node.value == [1, 2]));
-    assert!(matches!(next(&mut events).await?, Event::Resynced));
+    assert!(matches!(event?, CacheEvent::Added(node) if node.value == [1, 2]));
+    assert!(matches!(next(&mut events).await?, CacheEvent::Resynced));
     // With `without_root`, deleting and recreating the root produces no event for the root.
     client.delete(&format!("{root}/x"), Version::Any).await?;
-    assert!(matches!(next(&mut events).await?, Event::Removed(_)));
+    assert!(matches!(next(&mut events).await?, CacheEvent::Removed(_)));
     client.delete(&root, Version::Any).await?;
     create(&client, &root, "no list").await?;
     create(&client, &format!("{root}/y"), "[3]").await?;
-    assert!(matches!(next(&mut events).await?, Event::Added(node) if node.value == [3]));
+    assert!(matches!(next(&mut events).await?, CacheEvent::Added(node) if node.value == [3]));
     assert!(matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. })));
     Ok(())
 }

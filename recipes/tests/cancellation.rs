@@ -10,12 +10,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, start_with_client,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
+    start_with_client,
 };
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::lock::{Exclusive, Lock};
-use menagerie_recipes::semaphore::{Permits, Semaphore};
+use menagerie_recipes::lock::{ExclusiveLock, Lock};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Error, RwLock};
 
 /// The connection failure to inject during a sweep.
@@ -25,12 +26,12 @@ enum ConnectionFailure {
     /// The connection breaks when the future is dropped.
     CutAtDrop,
     /// The connection breaks at the first request that matches the fault.
-    Fault(Fault),
+    Fault(ProxyFault),
 }
 
 /// The outcome of the acquisition if it is not cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ExpectedOutcome {
+enum AcquireOutcome {
     /// The lock is free, and the acquisition returns a guard.
     Acquired,
     /// Another client holds the lock, and the acquisition returns `None`.
@@ -40,127 +41,129 @@ enum ExpectedOutcome {
 }
 
 /// A type-erased acquisition future. The sweep drops any guard that it returns.
-type Acquisition = Pin<Box<dyn Future<Output = Result<Option<Guard>, Error>> + Send>>;
+type AcquireFuture = Pin<Box<dyn Future<Output = Result<Option<BoxedGuard>, Error>> + Send>>;
 
-type Guard = Box<dyn Any + Send>;
+type BoxedGuard = Box<dyn Any + Send>;
 
-/// A waiting acquisition that is not woken for this long is considered blocked on the holder, which never releases. On
-/// a slow machine this can end a sweep early but cannot fail it.
+/// Time without a wakeup after which a waiting acquisition is considered blocked on the holder, which never releases.
+/// On a slow machine this can end a sweep early but cannot fail it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An upper bound on the number of polls that any acquisition in this file needs.
 const MAX_POLLS: usize = 120;
 
-/// A plain drop, and a drop combined with a connection cut.
+/// The cases without an injected request fault: dropping the future alone, and dropping it as the connection breaks.
 const DROP_FAILURES: [ConnectionFailure; 2] = [ConnectionFailure::None, ConnectionFailure::CutAtDrop];
 
-/// A lost reply for each request that a wait queue sends, plus a create request that never reaches the server.
+/// The faults for the requests of a wait queue: a lost reply to each of `create`, `getData` and `getChildren`, and a
+/// `create` that never reaches the server.
 const QUEUE_FAILURES: [ConnectionFailure; 4] = [
-    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Create2)),
-    ConnectionFailure::Fault(Fault::BeforeRequest(OpCode::Create2)),
-    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::GetData)),
-    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::GetChildren)),
+    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Create2)),
+    ConnectionFailure::Fault(ProxyFault::BeforeRequest(OpCode::Create2)),
+    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::GetData)),
+    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::GetChildren)),
 ];
 
-/// Lost requests and replies for operations that use a `multi`.
+/// The faults for acquisitions that use a `multi`: its lost reply, its lost request, and a lost reply to a `delete`.
 const MULTI_FAILURES: [ConnectionFailure; 3] = [
-    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Multi)),
-    ConnectionFailure::Fault(Fault::BeforeRequest(OpCode::Multi)),
-    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Delete)),
+    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Multi)),
+    ConnectionFailure::Fault(ProxyFault::BeforeRequest(OpCode::Multi)),
+    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Delete)),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_01_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_lock, ExpectedOutcome::Acquired, &[&DROP_FAILURES]).await
+    sweep(acquire_lock, AcquireOutcome::Acquired, &[&DROP_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_02_acquire_is_cancel_safe_with_lost_replies() -> TestResult {
-    sweep(acquire_lock, ExpectedOutcome::Acquired, &[&QUEUE_FAILURES]).await
+    sweep(acquire_lock, AcquireOutcome::Acquired, &[&QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_04_waiting_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_lock, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(acquire_lock, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_write_lock_is_cancel_safe() -> TestResult {
-    let write = |client: &Client, path: &str| -> Acquisition {
+    let write = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?) as Guard)) })
+        Box::pin(async move { Ok(Some(Box::new(write.await?) as BoxedGuard)) })
     };
-    sweep(write, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(write, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn downgrade_is_cancel_safe() -> TestResult {
-    let downgrade = |client: &Client, path: &str| -> Acquisition {
+    let downgrade = |client: &Client, path: &str| -> AcquireFuture {
         let write = RwLock::write(path).on(client);
-        Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as Guard)) })
+        Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as BoxedGuard)) })
     };
-    sweep(downgrade, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
+    sweep(downgrade, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_upgrade_is_cancel_safe() -> TestResult {
-    let upgrade = |client: &Client, path: &str| -> Acquisition {
+    let upgrade = |client: &Client, path: &str| -> AcquireFuture {
         let read = RwLock::read(path).on(client);
-        Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as Guard)) })
+        Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as BoxedGuard)) })
     };
-    sweep(upgrade, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
+    sweep(upgrade, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_acquire_of_a_held_lock_is_cancel_safe() -> TestResult {
-    let try_acquire = |client: &Client, path: &str| -> Acquisition {
+    let try_acquire = |client: &Client, path: &str| -> AcquireFuture {
         let lock = Lock::at(path).on(client);
-        Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as Guard)) })
+        Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as BoxedGuard)) })
     };
-    sweep(try_acquire, ExpectedOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(try_acquire, AcquireOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exclusive_acquire_is_cancel_safe() -> TestResult {
-    // `Exclusive` never lists children, so skip the `GetChildren` fault.
-    sweep(acquire_exclusive, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
+    // `ExclusiveLock` never lists children, so skip the `GetChildren` fault.
+    sweep(acquire_exclusive, AcquireOutcome::Acquired, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_exclusive_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_exclusive, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
+    sweep(acquire_exclusive, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn semaphore_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_permits, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES[..2]]).await
+    sweep(acquire_permits, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES[..2]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_semaphore_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_permits, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(acquire_permits, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
-fn acquire_lock(client: &Client, path: &str) -> Acquisition {
+fn acquire_lock(client: &Client, path: &str) -> AcquireFuture {
     let acquire = Lock::acquire(path).on(client);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as Guard)) })
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
 }
 
-fn acquire_permits(client: &Client, path: &str) -> Acquisition {
-    let acquire = Semaphore::at(path, Permits::Fixed(2)).on(client).acquire_many(2);
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as Guard)) })
+fn acquire_permits(client: &Client, path: &str) -> AcquireFuture {
+    let acquire = Semaphore::at(path, SemaphoreLimit::Fixed(2)).on(client).acquire_many(2);
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
 }
 
-fn acquire_exclusive(client: &Client, path: &str) -> Acquisition {
+fn acquire_exclusive(client: &Client, path: &str) -> AcquireFuture {
     // Put the znode under `path`, where `contender_znodes` also finds the contenders of a `Lock`.
-    let acquire = Exclusive::at(format!("{path}/exclusive")).on(client).acquire();
-    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as Guard)) })
+    let acquire = ExclusiveLock::at(format!("{path}/exclusive")).on(client).acquire();
+    Box::pin(async move { Ok(Some(Box::new(acquire.await?) as BoxedGuard)) })
 }
 
-/// Runs one sweep per failure. The sweeps mostly wait, so they run concurrently, each against its own service.
+/// Runs one cancellation sweep per connection failure. The sweeps mostly wait, so they run concurrently, each against
+/// its own service.
 async fn sweep(
-    acquire: fn(&Client, &str) -> Acquisition,
-    expected: ExpectedOutcome,
+    acquire: fn(&Client, &str) -> AcquireFuture,
+    expected: AcquireOutcome,
     failures: &[&[ConnectionFailure]],
 ) -> TestResult {
     // Use one task per sweep. In a joined future, waking one sweep would also poll the others.
@@ -173,8 +176,8 @@ async fn sweep(
 }
 
 async fn sweep_one(
-    acquire: fn(&Client, &str) -> Acquisition,
-    expected: ExpectedOutcome,
+    acquire: fn(&Client, &str) -> AcquireFuture,
+    expected: AcquireOutcome,
     failure: ConnectionFailure,
 ) -> TestResult {
     let (service, holder) = start_with_client().await?;
@@ -192,30 +195,30 @@ async fn sweep_one(
 /// Drops an acquisition after `polls` polls and checks that it leaves no znode or watch. Returns `true` if more polls
 /// would make no difference.
 async fn drop_after(
-    service: &Service,
+    service: &TestService,
     holder: &Client,
-    acquire: fn(&Client, &str) -> Acquisition,
+    acquire: fn(&Client, &str) -> AcquireFuture,
     path: &str,
-    expected: ExpectedOutcome,
+    expected: AcquireOutcome,
     failure: ConnectionFailure,
     polls: usize,
 ) -> TestResult<bool> {
-    let guard = if expected == ExpectedOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
-    if expected == ExpectedOutcome::Acquired
-        && matches!(failure, ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Create2)))
+    let guard = if expected == AcquireOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
+    if expected == AcquireOutcome::Acquired
+        && matches!(failure, ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Create2)))
     {
         // Create the parent first, so that the lost reply belongs to the contender's create and not to a create that
         // failed with `NoNode`.
         service.create_znode(path).await?;
     }
-    let proxy = Proxy::start(service.hosts()).await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let client = proxy.client().await?;
     let (nodes, watches) = (contender_znodes(holder, path).await?, service.watches().await?);
 
     if let ConnectionFailure::Fault(fault) = failure {
         proxy.inject(fault);
     }
-    let idle = if expected == ExpectedOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
+    let idle = if expected == AcquireOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
     let polled = poll_times(acquire(&client, path), polls, idle).await;
     if matches!(failure, ConnectionFailure::CutAtDrop) {
         proxy.cut();
@@ -224,12 +227,12 @@ async fn drop_after(
     let is_end = match polled {
         PollOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
-            let actual = if guard.is_some() { ExpectedOutcome::Acquired } else { ExpectedOutcome::Refused };
+            let actual = if guard.is_some() { AcquireOutcome::Acquired } else { AcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
         PollOutcome::LimitReached => false,
-        PollOutcome::Idle if expected == ExpectedOutcome::Blocked => true,
+        PollOutcome::Idle if expected == AcquireOutcome::Blocked => true,
         PollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);
@@ -260,7 +263,8 @@ async fn contender_znodes(client: &Client, path: &str) -> TestResult<Vec<String>
     Ok(found)
 }
 
-/// Lists a znode that may not exist. Unlike `Service::children`, this opens no session, which keeps the sweeps fast.
+/// Returns the children of a znode, or an empty list if it does not exist. Unlike `TestService::children`, this opens
+/// no session, which keeps the sweeps fast.
 async fn children(client: &Client, path: &str) -> TestResult<Vec<String>> {
     match client.get_children(path).await {
         Err(error) if error.is_no_node() => Ok(Vec::new()),

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
-    start_with_proxy, wait_for_fault,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::counter::{Counter, CounterUpdate, IdAllocator, Layout};
+use menagerie_recipes::counter::{Counter, CounterLayout, CounterUpdate, IdAllocator};
 use menagerie_recipes::{Error, with_client};
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn reading_a_counter_does_not_write() -> TestResult {
     let counter = Counter::at(&path).on(&client);
     counter.add(1).await?;
     eventually("the receipt is removed", || service.children(&path), Vec::is_empty).await?;
-    proxy.inject(Fault::BeforeRequest(OpCode::Delete));
+    proxy.inject(ProxyFault::BeforeRequest(OpCode::Delete));
     for _ in 0..100 {
         assert_eq!(counter.get().await?, 1);
         assert!(proxy.is_armed(), "a read sent a delete request");
@@ -56,7 +56,7 @@ async fn encoding_matches_curator_and_overflow_is_rejected() -> TestResult {
     client.set_data(&long, &[0, 0, 0, 0, 0, 0, 1, 0][..], Version::Any).await?;
     assert_eq!(Counter::at(&long).on(&client).add(1).await?, CounterUpdate { pre: 256, post: 257 });
     assert_eq!(client.get_data(&long).await?.0, &[0, 0, 0, 0, 0, 0, 1, 1][..]);
-    let small = Counter::at(&int).on(&client).layout(Layout::Int);
+    let small = Counter::at(&int).on(&client).layout(CounterLayout::Int);
     small.set(i64::from(i32::MAX)).await?;
     assert_eq!(client.get_data(&int).await?.0, &[0x7f, 0xff, 0xff, 0xff][..]);
     assert!(matches!(small.add(1).await, Err(Error::Invalid(_))));
@@ -73,7 +73,7 @@ async fn encoding_matches_curator_and_overflow_is_rejected() -> TestResult {
 async fn concurrent_additions_are_not_lost() -> TestResult {
     const ADDERS: i64 = 4;
     const EACH: i64 = 10;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("count");
     let mut tasks = Vec::new();
     for number in 0..ADDERS {
@@ -103,7 +103,7 @@ async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writer
     let path = service.path("count");
     let (counter, rival) = (Counter::at(&path).on(&client), Counter::at(&path).on(&other));
     counter.add(0).await?;
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         let start = counter.get().await?;
         // While the first client is disconnected, a second client adds the same amount. It writes either the same value
         // or the next one.
@@ -126,19 +126,19 @@ async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_19_bare_counter_reports_indeterminate_when_another_client_writes_the_same_value() -> TestResult {
+async fn scenario_19_add_without_receipts_is_indeterminate_if_another_client_writes_the_same_value() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("count");
     let (counter, rival) = (Counter::at(&path).on(&client).without_receipts(), Counter::at(&path).on(&other));
     counter.set(1).await?;
     // With no other writer, the client can prove that the lost request was not applied, and retries it.
-    proxy.inject(Fault::BeforeRequest(OpCode::SetData));
+    proxy.inject(ProxyFault::BeforeRequest(OpCode::SetData));
     assert_eq!(soon("the addition returns", counter.add(1)).await??, CounterUpdate { pre: 1, post: 2 });
     assert!(!proxy.is_armed());
     // Another client writes the same value at the version that the lost request would have produced, so the outcome is
     // unknown.
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let adding = tokio::spawn({
         let counter = counter.clone();
         async move { counter.add(1).await }
@@ -151,7 +151,7 @@ async fn scenario_19_bare_counter_reports_indeterminate_when_another_client_writ
     client.sync(&path).await?;
     assert_eq!(counter.get().await?, 3);
     // A different value at that version proves that the lost request was not applied.
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let adding = tokio::spawn(async move { counter.add(1).await });
     wait_for_fault(&proxy).await?;
     rival.add(10).await?;
@@ -165,7 +165,7 @@ async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let counter = Counter::at(service.path("count")).on(&client);
     counter.add(1).await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let adding = tokio::spawn({
         let counter = counter.clone();
         async move { counter.add(1).await }
@@ -215,8 +215,8 @@ async fn cancelled_addition_leaves_no_receipt() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestResult {
     const EACH: usize = 25;
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let service = TestService::start().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let path = service.path("ids");
     let mut tasks = Vec::new();
     for _ in 0..3 {
@@ -255,7 +255,7 @@ async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
     for _ in 1..10 {
         ids.next().await?;
     }
-    proxy.inject(Fault::BeforeReply(OpCode::SetData));
+    proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
     // The client cannot prove that it reserved the chunk 10..=19, so it skips that chunk.
     assert_eq!(soon("the next id is returned", ids.next()).await??, 20);
     assert!(!proxy.is_armed());

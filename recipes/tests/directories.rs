@@ -1,4 +1,4 @@
-//! Tests for the znodes that recipes create. Parent directories are containers that are reaped when empty, and all
+//! Tests for the znodes that recipes create. Most parent directories are containers that are reaped when empty, and all
 //! znodes get the client's ACL.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
@@ -8,39 +8,39 @@ use std::time::Duration;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Perms};
-use menagerie_recipes::discovery::{Registry, ServiceInstance};
-use menagerie_recipes::lock::Exclusive;
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
+use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::master_worker::TaskClient;
-use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
-use menagerie_recipes::queue::{Layout, Queue};
+use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
+use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::rw_lock::RwNaming;
-use menagerie_recipes::semaphore::{Permits, Semaphore};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{
-    Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, Naming, Parents, RwLock, Sequence, Shared, Topic,
-    ensure_session,
+    Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, ParentPolicy, RwLock, Sequence,
+    SharedValue, Topic, ensure_session,
 };
 
-use crate::support::{LONG_SESSION_TIMEOUT, Service, TestResult, eventually, expire_and_wait, soon};
+use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait, soon};
 
 /// Type-erased guards that are kept only to be dropped later.
-type Guards = Vec<Box<dyn Any>>;
+type BoxedGuards = Vec<Box<dyn Any>>;
 
-/// Uses every recipe whose znodes are removed with their owner, each in its own directory under `/app`.
-async fn use_all_recipes(client: &Client) -> TestResult<Guards> {
-    let queue = Queue::<String>::at("/app/queue").on(client).layout(Layout::Native);
+/// Uses a range of recipes, each in its own directory under `/app`, and returns their guards.
+async fn use_all_recipes(client: &Client) -> TestResult<BoxedGuards> {
+    let queue = Queue::<String>::at("/app/queue").on(client).layout(QueueLayout::Native);
     queue.put(&"item".to_owned()).await?;
     DoubleBarrier::enter("/app/double", 1).on(client).await?.leave().await?;
     Ok(vec![
         Box::new(Lock::acquire("/app/lock").on(client).await?),
-        Box::new(Exclusive::at("/app/exclusive/lock").on(client).acquire().await?),
+        Box::new(ExclusiveLock::at("/app/exclusive/lock").on(client).acquire().await?),
         Box::new(RwLock::read("/app/rw").on(client).await?),
-        Box::new(Semaphore::at("/app/pool", Permits::Fixed(2)).on(client).acquire_many(2).await?),
+        Box::new(Semaphore::at("/app/pool", SemaphoreLimit::Fixed(2)).on(client).acquire_many(2).await?),
         Box::new(Election::campaign("/app/deep/er/leader", "host-1").on(client).await?),
         Box::new(Group::join("/app/group", "host-1").on(client).await?),
-        Box::new(PersistentNode::start("/app/presence/one", NodeKind::Ephemeral, "").on(client).await?),
+        Box::new(PersistentNode::start("/app/presence/one", PersistentNodeKind::Ephemeral, "").on(client).await?),
         Box::new(Barrier::hold("/app/barriers/one").on(client).await?),
         Box::new(
-            Registry::at("/app/services")
+            ServiceRegistry::at("/app/services")
                 .on(client)
                 .register(ServiceInstance::<()>::new("web").address("10.0.0.1"))
                 .await?,
@@ -53,7 +53,7 @@ async fn use_all_recipes(client: &Client) -> TestResult<Guards> {
 async fn start_reaping_server() -> TestResult<(Server, Client)> {
     let builder = Server::builder().container_check_interval(Duration::from_millis(100));
     let server = builder.max_session_timeout(LONG_SESSION_TIMEOUT).start().await?;
-    let client = Service::external(server.connect_string()).client().await?;
+    let client = TestService::external(server.connect_string()).client().await?;
     Ok((server, client))
 }
 
@@ -80,13 +80,13 @@ async fn recipe_directories_are_reaped_when_empty() -> TestResult {
         assert!(found.contains(&format!("/app{name}")), "{name} is missing from {found:?}");
     }
     // This persistent directory becomes empty before the containers do, and must not be reaped.
-    Lock::acquire("/kept/lock").on(&client).parents(Parents::Persistent).await?.release().await?;
+    Lock::acquire("/kept/lock").on(&client).parents(ParentPolicy::Persistent).await?.release().await?;
     drop(guards);
-    let queue = Queue::<String>::at("/app/queue").on(&client).layout(Layout::Native);
+    let queue = Queue::<String>::at("/app/queue").on(&client).layout(QueueLayout::Native);
     soon("the item is redelivered", queue.take()).await??.ack().await?;
     let left = async || app_znodes(&client).await;
-    // A `Stat` does not show whether a znode is a container. Being reaped does, because the server reaps no other empty
-    // znode.
+    // A `Stat` does not show whether a znode is a container, so check that the server reaps it. Persistent znodes are
+    // not reaped.
     let items = ["/app", "/app/queue", "/app/queue/items"];
     eventually("only the queue's item directory remains", left, |left| *left == items).await?;
     assert!(client.exists("/kept/lock").await?.is_some());
@@ -106,13 +106,13 @@ async fn recipe_directories_are_reaped_when_empty() -> TestResult {
 #[tokio::test]
 async fn item_directories_and_directories_shared_with_other_libraries_persist() -> TestResult {
     let (_server, client) = start_reaping_server().await?;
-    let layouts = [Layout::Curator, Layout::Kazoo, Layout::ZooKeeper, Layout::Native];
+    let layouts = [QueueLayout::Curator, QueueLayout::Kazoo, QueueLayout::ZooKeeper, QueueLayout::Native];
     let queues = layouts.map(|layout| Queue::<String>::at(format!("/{layout:?}")).on(&client).layout(layout));
     for queue in &queues {
         queue.put(&"item".to_owned()).await?;
         queue.take().await?.ack().await?;
     }
-    Lock::acquire("/lock").on(&client).naming(Naming::Kazoo).await?.release().await?;
+    Lock::acquire("/lock").on(&client).naming(LockNaming::Kazoo).await?.release().await?;
     RwLock::read("/rw").on(&client).naming(RwNaming::Kazoo).await?.release().await?;
     // Once the second container is reaped, the reaper has checked every znode that existed when the first was reaped.
     for container in ["/first", "/second"] {
@@ -146,7 +146,7 @@ async fn app_acls(client: &Client) -> TestResult<Vec<(String, Vec<Acl>)>> {
 
 #[tokio::test]
 async fn recipe_znodes_get_the_clients_acl() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("tenant");
     service.create_znode(&path).await?;
     let builder =
@@ -157,7 +157,7 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     counter.add(1).await?;
     Topic::<u32>::at("/app/topic").on(&client).publish(&1).await?;
     assert_eq!(Sequence::next("/app/names").on(&client).await?.number, 0);
-    guards.push(Box::new(Shared::<u32>::open("/app/config/size", 1).on(&client).await?));
+    guards.push(Box::new(SharedValue::<u32>::open("/app/config/size", 1).on(&client).await?));
     guards.push(Box::new(RwLock::write("/app/changed").on(&client).await?.downgrade().await?));
     guards.push(Box::new(Lock::acquire("/app/durable").on(&client).durable("host-1").await?));
     let tasks = TaskClient::new().on(&client).root("/app/work");

@@ -1,16 +1,17 @@
-//! Tests for the guarantees of service discovery (`Registry` and `Resolver`).
+//! Tests for the guarantees of service discovery (`ServiceRegistry` and `ServiceResolver`).
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::cache::{Event, Events};
+use menagerie_recipes::cache::{CacheEvent, CacheEventStream};
 use menagerie_recipes::discovery::{
-    DownPolicy, Random, Registry, Resolver, ServiceInstance, ServiceType, Sticky, Weighted,
+    DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType, StickyPicker,
+    WeightedPicker,
 };
 use menagerie_recipes::{Error, NodeStatus, OnConflict, with_client};
 
@@ -18,12 +19,13 @@ fn web(id: &str) -> ServiceInstance<u32> {
     ServiceInstance::new("web").id(id).address("10.0.0.7").port(80)
 }
 
-/// Regression test: an update that was queued behind another update was lost when its future was dropped.
+/// Regression test: an update of a registration was lost if it was queued behind another update and its future was
+/// dropped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, (client, proxy)) = (service.client().await?, service.client_with_proxy().await?);
-    let registration = Registry::at(service.path("services")).on(&client).register(web("a")).await?;
+    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
     proxy.partition().await;
     let mut first = Box::pin(registration.update(|web| web.port = Some(81)));
     assert!((&mut first).now_or_never().is_none());
@@ -37,20 +39,20 @@ async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
 }
 
 /// Waits for the next event and returns a short description of it.
-async fn next_event(events: &mut Events<ServiceInstance<u32>>) -> TestResult<String> {
+async fn next_event(events: &mut CacheEventStream<ServiceInstance<u32>>) -> TestResult<String> {
     let event = soon("an event arrives", events.next()).await?.ok_or("no more events")?;
     Ok(match event {
-        Ok(Event::Added(node)) => format!("+{}", node.value.id),
-        Ok(Event::Removed(node)) => format!("-{}", node.value.id),
-        Ok(Event::Updated { new, .. }) => format!("{}={:?}", new.value.id, new.value.payload),
-        Ok(Event::Suspended) => "Suspended".to_owned(),
-        Ok(Event::Resynced) => "Resynced".to_owned(),
+        Ok(CacheEvent::Added(node)) => format!("+{}", node.value.id),
+        Ok(CacheEvent::Removed(node)) => format!("-{}", node.value.id),
+        Ok(CacheEvent::Updated { new, .. }) => format!("{}={:?}", new.value.id, new.value.payload),
+        Ok(CacheEvent::Suspended) => "Suspended".to_owned(),
+        Ok(CacheEvent::Resynced) => "Resynced".to_owned(),
         Ok(event) => return Err(format!("unexpected event: {event:?}").into()),
         Err(error) => error.to_string(),
     })
 }
 
-async fn events_until(events: &mut Events<ServiceInstance<u32>>, wanted: &str) -> TestResult<Vec<String>> {
+async fn events_until(events: &mut CacheEventStream<ServiceInstance<u32>>, wanted: &str) -> TestResult<Vec<String>> {
     let mut received = Vec::new();
     while received.last().is_none_or(|last| last != wanted) {
         received.push(
@@ -60,7 +62,7 @@ async fn events_until(events: &mut Events<ServiceInstance<u32>>, wanted: &str) -
     Ok(received)
 }
 
-fn ids(resolver: &Resolver<u32>) -> Vec<String> {
+fn ids(resolver: &ServiceResolver<u32>) -> Vec<String> {
     resolver.instances().iter().map(|instance| instance.id.clone()).collect()
 }
 
@@ -68,20 +70,21 @@ fn ids(resolver: &Resolver<u32>) -> Vec<String> {
 async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let registration = Registry::at(&base).on(&client).register(web("1").payload(7)).await?;
+    let registration = ServiceRegistry::at(&base).on(&client).register(web("1").payload(7)).await?;
     assert_eq!(registration.path(), format!("{base}/web/1"));
     let (bytes, before) = client.get_data(registration.path()).await?;
     assert_eq!(before.ephemeral_owner, client.session_id());
     let time = registration.instance().registration_time_utc;
     let expected = format!(
-        r#"{{"name":"web","id":"1","address":"10.0.0.7","port":80,"sslPort":null,"payload":7,"registrationTimeUTC":{time},"serviceType":"DYNAMIC","uriSpec":null}}"#
+        "{{\"name\":\"web\",\"id\":\"1\",\"address\":\"10.0.0.7\",\"port\":80,\"sslPort\":null,\"payload\":7,\
+         \"registrationTimeUTC\":{time},\"serviceType\":\"DYNAMIC\",\"uriSpec\":null}}"
     );
     assert_eq!(bytes, expected);
     assert!(
         matches!(*registration.status().borrow(), NodeStatus::Present { session } if session == client.session_id())
     );
 
-    let resolver = Resolver::<u32>::at(&base, "web").on(&client).await?;
+    let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
     let mut events = resolver.events();
     assert_eq!(events_until(&mut events, "Resynced").await?, ["+1", "Resynced"]);
     registration.update(|instance| instance.payload = Some(8)).await?;
@@ -104,16 +107,16 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     Ok(())
 }
 
-/// The instance znode belongs to the session, so it is unchanged for as long as the session is alive.
+/// An instance's znode belongs to the session, so reconnecting within that session must leave it unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_22_reconnects_do_not_remove_or_duplicate_an_instance() -> TestResult {
     let (service, other) = start_with_client().await?;
     let base = service.path("services");
     let (client, proxy) = service.client_with_proxy().await?;
-    let registration = Registry::at(&base).on(&client).register(web("1")).await?;
+    let registration = ServiceRegistry::at(&base).on(&client).register(web("1")).await?;
     let (_, before) = other.get_data(registration.path()).await?;
-    let flaky_resolver = Resolver::<u32>::at(&base, "web").on(&client).await?;
-    let stable_resolver = Resolver::<u32>::at(&base, "web").on(&other).await?;
+    let flaky_resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
+    let stable_resolver = ServiceResolver::<u32>::at(&base, "web").on(&other).await?;
     let (mut flaky_events, mut stable_events) = (flaky_resolver.events(), stable_resolver.events());
     events_until(&mut flaky_events, "Resynced").await?;
     events_until(&mut stable_events, "Resynced").await?;
@@ -138,21 +141,21 @@ async fn scenario_22_reconnects_do_not_remove_or_duplicate_an_instance() -> Test
 async fn scenario_21_registration_survives_lost_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let base = service.path("services");
-    let registry = Registry::at(&base).on(&client);
+    let registry = ServiceRegistry::at(&base).on(&client);
     // Create the parent znodes first, so that the fault hits the create of the instance itself.
     let first = registry.register(web("first")).await?;
     for (round, fault) in
-        [Fault::BeforeReply(OpCode::Create2), Fault::BeforeRequest(OpCode::Create2)].into_iter().enumerate()
+        [ProxyFault::BeforeReply(OpCode::Create2), ProxyFault::BeforeRequest(OpCode::Create2)].into_iter().enumerate()
     {
         let id = round.to_string();
         proxy.inject(fault);
         let registration = soon("the instance is registered", registry.register(web(&id))).await??;
         assert!(!proxy.is_armed());
-        proxy.inject(Fault::BeforeReply(OpCode::SetData));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
         soon("the instance is updated", registration.update(|instance| instance.payload = Some(5))).await??;
         assert!(!proxy.is_armed());
         assert_eq!(service.children(&format!("{base}/web")).await?, [id.as_str(), "first"]);
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("the instance is unregistered", registration.unregister()).await??;
         assert_eq!(service.children(&format!("{base}/web")).await?, ["first"]);
     }
@@ -167,8 +170,8 @@ async fn instance_is_registered_again_after_session_expiry() -> TestResult {
     let (service, other) = start_with_client().await?;
     let base = service.path("services");
     let (client, proxy) = service.client_with_proxy().await?;
-    let registration = Registry::at(&base).on(&client).register(web("1").payload(1)).await?;
-    let resolver = Resolver::<u32>::at(&base, "web").on(&other).await?;
+    let registration = ServiceRegistry::at(&base).on(&client).register(web("1").payload(1)).await?;
+    let resolver = ServiceResolver::<u32>::at(&base, "web").on(&other).await?;
     let mut events = resolver.events();
     events_until(&mut events, "Resynced").await?;
     proxy.partition().await;
@@ -185,18 +188,18 @@ async fn instance_is_registered_again_after_session_expiry() -> TestResult {
 
 #[tokio::test]
 async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (old, new) = (service.client().await?, service.client().await?);
     let base = service.path("services");
-    let former = Registry::at(&base).on(&old).register(web("1").payload(1)).await?;
+    let former = ServiceRegistry::at(&base).on(&old).register(web("1").payload(1)).await?;
     let current =
-        soon("the instance is replaced", Registry::at(&base).on(&new).register(web("1").payload(2))).await??;
+        soon("the instance is replaced", ServiceRegistry::at(&base).on(&new).register(web("1").payload(2))).await??;
     assert_eq!(new.get_data(current.path()).await?.1.ephemeral_owner, new.session_id());
     // The replaced registration becomes `Absent` and does not try to take the id back.
     let mut status = former.status();
     soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent))).await??;
     drop(former);
-    let waiting_registry = Registry::at(&base).on(&old).on_conflict(OnConflict::Wait);
+    let waiting_registry = ServiceRegistry::at(&base).on(&old).on_conflict(OnConflict::Wait);
     let waiting = waiting_registry.register(web("1").payload(3));
     let (waited, left) = tokio::join!(soon("the waiting registration gets the id", waiting), current.unregister());
     left?;
@@ -209,19 +212,20 @@ async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
 /// win that race every time.
 #[tokio::test]
 async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let base = service.path("services");
     let (mut old, mut old_proxy) = service.client_with_proxy().await?;
-    let mut former = Registry::at(&base).on(&old).register(web("1").payload(0)).await?;
+    let mut former = ServiceRegistry::at(&base).on(&old).register(web("1").payload(0)).await?;
     for round in 1..=10 {
         let (new, proxy) = service.client_with_proxy().await?;
         if round % 2 == 0 {
-            proxy.inject(Fault::BeforeReply(OpCode::Multi));
+            proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
         }
         let creates = old_proxy.request_count(OpCode::Create2);
         let version = old.get_data(former.path()).await?.1.version;
         let current =
-            soon("the instance is replaced", Registry::at(&base).on(&new).register(web("1").payload(round))).await??;
+            soon("the instance is replaced", ServiceRegistry::at(&base).on(&new).register(web("1").payload(round)))
+                .await??;
         let mut status = former.status();
         soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent)))
             .await??;
@@ -245,13 +249,13 @@ async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
 /// Regression test: unregistering a replaced permanent instance deleted its replacement, which has the same path.
 #[tokio::test]
 async fn unregistering_a_replaced_permanent_instance_keeps_its_replacement() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let base = service.path("services");
     for wait_until_absent in [true, false] {
         let permanent = web("1").service_type(ServiceType::Permanent);
-        let former = Registry::at(&base).on(&client).register(permanent).await?;
-        let current = Registry::at(&base).on(&other).register(web("1")).await?;
+        let former = ServiceRegistry::at(&base).on(&client).register(permanent).await?;
+        let current = ServiceRegistry::at(&base).on(&other).register(web("1")).await?;
         if wait_until_absent {
             let mut status = former.status();
             soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent)))
@@ -273,17 +277,18 @@ async fn unregistering_a_replaced_permanent_instance_keeps_its_replacement() -> 
 async fn permanent_instances_outlive_their_session() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let registration = Registry::at(&base).on(&client).register(web("1").service_type(ServiceType::Permanent)).await?;
+    let registration =
+        ServiceRegistry::at(&base).on(&client).register(web("1").service_type(ServiceType::Permanent)).await?;
     client.close().await?;
     assert_eq!(service.children(&format!("{base}/web")).await?, ["1"]);
     drop(registration);
     let other = service.client().await?;
     for (name, id) in [("web", "a/b"), ("", "1"), ("a/b", "1"), ("web", "..")] {
-        let refused = Registry::<u32>::at(&base).on(&other).register(ServiceInstance::new(name).id(id)).await;
+        let refused = ServiceRegistry::<u32>::at(&base).on(&other).register(ServiceInstance::new(name).id(id)).await;
         assert!(matches!(refused, Err(Error::Invalid(_))), "{name}/{id}");
     }
     for unusable in [ServiceType::Static, ServiceType::DynamicSequential] {
-        let refused = Registry::at(&base).on(&other).register(web("2").service_type(unusable)).await;
+        let refused = ServiceRegistry::at(&base).on(&other).register(web("2").service_type(unusable)).await;
         assert!(matches!(refused, Err(Error::Invalid(_))), "{unusable:?}");
     }
     Ok(())
@@ -293,21 +298,22 @@ async fn permanent_instances_outlive_their_session() -> TestResult {
 async fn strategy_filter_and_down_policy_select_the_instance() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let registry = Registry::at(&base).on(&client);
+    let registry = ServiceRegistry::at(&base).on(&client);
     let mut registrations = BTreeMap::new();
     for (id, weight) in [("a", 0), ("b", 1), ("c", 2)] {
         registrations.insert(id, registry.register(web(id).payload(weight)).await?);
     }
-    let open = || Resolver::<u32>::at(&base, "web").on(&client);
-    let picks = |resolver: &Resolver<u32>, times: usize| -> Vec<String> {
+    let open = || ServiceResolver::<u32>::at(&base, "web").on(&client);
+    let picks = |resolver: &ServiceResolver<u32>, times: usize| -> Vec<String> {
         (0..times).filter_map(|_| resolver.pick()).map(|picked| picked.id.clone()).collect()
     };
     assert_eq!(picks(&open().await?, 4), ["a", "b", "c", "a"]);
     assert_eq!(picks(&open().filter(|instance| instance.payload > Some(0)).await?, 3), ["b", "c", "b"]);
-    let weighted = open().strategy(Weighted::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0)));
+    let weighted =
+        open().strategy(WeightedPicker::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0)));
     let drawn = picks(&weighted.await?, 200);
     assert!(drawn.len() == 200 && !drawn.contains(&"a".to_owned()) && drawn.contains(&"b".to_owned()));
-    let sticky = open().strategy(Sticky::new(Random)).await?;
+    let sticky = open().strategy(StickyPicker::new(RandomPicker)).await?;
     let first = sticky.pick().ok_or("none")?.id.clone();
     assert_eq!(picks(&sticky, 5), vec![first.clone(); 5]);
     registrations.remove(first.as_str()).ok_or("unknown")?.unregister().await?;
@@ -315,7 +321,7 @@ async fn strategy_filter_and_down_policy_select_the_instance() -> TestResult {
     let second = sticky.pick().ok_or("none")?.id.clone();
     assert!(second != first && picks(&sticky, 3) == vec![second.clone(); 3]);
 
-    let with_down_policy = open().down_policy(DownPolicy::new(2, Duration::MAX)).await?;
+    let with_down_policy = open().down_policy(DownInstancePolicy::new(2, Duration::MAX)).await?;
     let bad = with_down_policy.pick().ok_or("none")?;
     bad.report_error();
     assert_eq!(with_down_policy.instances().len(), 2);
@@ -330,11 +336,11 @@ async fn strategy_filter_and_down_policy_select_the_instance() -> TestResult {
 async fn resolver_handles_late_and_undecodable_instances() -> TestResult {
     let (service, client) = start_with_client().await?;
     let base = service.path("services");
-    let resolver = with_client(client.clone(), Resolver::<u32>::at(&base, "web").into_future()).await?;
+    let resolver = with_client(client.clone(), ServiceResolver::<u32>::at(&base, "web").into_future()).await?;
     assert!(resolver.pick().is_none());
     let mut events = resolver.events();
     assert_eq!(next_event(&mut events).await?, "Resynced");
-    let registration = with_client(client.clone(), Registry::at(&base).register(web("1"))).await?;
+    let registration = with_client(client.clone(), ServiceRegistry::at(&base).register(web("1"))).await?;
     assert_eq!(next_event(&mut events).await?, "+1");
     let broken = format!("{base}/web/2");
     client.create(&broken, "{", CreateMode::Persistent).await?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    Fault, LONG_SESSION_TIMEOUT, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually,
+    FaultProxy, LONG_SESSION_TIMEOUT, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
     start_with_proxy, wait_for_children,
 };
@@ -110,7 +110,7 @@ async fn only_the_current_leader_can_proclaim() -> TestResult {
 #[tokio::test]
 async fn finished_work_yields_leadership_and_requeues() -> TestResult {
     const TERMS: usize = 3;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("leader");
     let (order, mut served) = mpsc::unbounded_channel();
     let inside = Arc::new(AtomicUsize::new(0));
@@ -176,8 +176,8 @@ async fn role_channel_tracks_the_candidate() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -> TestResult {
-    struct OnDrop(mpsc::UnboundedSender<&'static str>);
-    impl Drop for OnDrop {
+    struct DropNotifier(mpsc::UnboundedSender<&'static str>);
+    impl Drop for DropNotifier {
         fn drop(&mut self) {
             let _ = self.0.send("dropped");
         }
@@ -189,7 +189,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
         let events_tx = events_tx.clone();
         async move {
             let _ = events_tx.send("begun");
-            let _guard = OnDrop(events_tx);
+            let _guard = DropNotifier(events_tx);
             std::future::pending::<ControlFlow<()>>().await
         }
     })
@@ -210,7 +210,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
     let leader = leaders.now().ok_or("no leader")?;
     assert!(leader.epoch > epoch && leader.session != session, "expected a new candidate in a new session");
     run.abort();
-    // Unlike `run`, a guard cannot regain leadership after its session expires.
+    // Unlike `Election::run`, a leadership guard cannot regain leadership after its session expires.
     let (client, proxy) = service.client_with_proxy().await?;
     let mut leadership = Election::campaign(service.path("other"), "a").on(&client).await?;
     // Disconnect first. Otherwise the server might deliver the delete event before the client learns of the expiry.
@@ -224,7 +224,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("leader");
     let (holder, client) = (service.client().await?, service.client().await?);
     let leadership = Election::campaign(&path, "leader").on(&holder).await?;
@@ -247,12 +247,12 @@ async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> Tes
 
 #[tokio::test]
 async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("leader");
     let (old, new) = (service.client().await?, service.client().await?);
     let before = Election::campaign(&path, "host-7").on(&old).await?;
-    // Campaign with the same id in a new session, as after a restart. Even `resume` must not adopt the old session's
-    // znode.
+    // Campaign with the same id in a new session, as after a restart. Even with `resume`, the candidate must not adopt
+    // the old session's znode.
     let after = tokio::spawn(Election::campaign(&path, "host-7").on(&new).resume().into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!after.is_finished() && before.is_valid());
@@ -345,16 +345,17 @@ async fn scenario_21_candidates_and_observers_survive_a_reconnect() -> TestResul
     Ok(())
 }
 
-/// Each leader records its epoch in a shared variable, and the recorded epochs must never decrease.
+/// A leader that disconnects briefly must keep its znode and epoch, and the other candidate must keep following. Each
+/// leader records its epoch in a shared variable, and the recorded epochs must never decrease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> TestResult {
     const DISCONNECTS: usize = 20;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     for policy in [LossPolicy::Suspended, LossPolicy::Expired] {
         let path = service.path(&format!("leader-{policy:?}").to_lowercase());
         let highest = Arc::new(AtomicI64::new(0));
         let terms_started = Arc::new(AtomicUsize::new(0));
-        let (proxy, steady) = (Proxy::start(service.hosts()).await?, service.client().await?);
+        let (proxy, steady) = (FaultProxy::start(service.hosts()).await?, service.client().await?);
         let flaky = proxy.client().await?;
         let work = |count: bool| {
             let (highest, terms_started) = (Arc::clone(&highest), Arc::clone(&terms_started));
@@ -410,11 +411,12 @@ fn within_one_poll<F: Future>(future: F) -> F::Output {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }
 
-/// Regression test: if the loss was recorded while the work was being polled, and the work then returned `Continue`,
-/// the run treated the work as finished. It tried to resign while disconnected, and its role stayed `Leader`.
+/// Regression test: if leadership was lost while the leader's work was being polled, and the work then returned
+/// `Continue`, `Election::run` treated the work as finished. It tried to resign while disconnected, and its role stayed
+/// `Leader`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let (epochs_tx, mut epochs_rx) = mpsc::unbounded_channel();
     let mut terms = 0;
@@ -438,11 +440,11 @@ async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
     Ok(())
 }
 
-/// Regression test: if the loss was recorded while the work was being polled, and the work then returned early because
-/// of it, `Held::run` reported success.
+/// Regression test: if a guard was lost while its work was being polled, and the work then returned early because of
+/// the loss, the guard's `run` method reported success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guarded_work_that_returns_after_a_loss_reports_the_loss() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let leadership = Election::campaign(service.path("leader"), "a").on(&client).await?;
     let disconnect = async {
@@ -461,15 +463,15 @@ async fn election_operations_survive_lost_replies() -> TestResult {
     let election = Election::at(&path).on(&client);
     election.campaign("first").await?.resign().await?;
     for op in [OpCode::Create2, OpCode::GetChildren] {
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         let campaign = election.campaign("a").loss_policy(LossPolicy::Expired);
         let leadership = soon("campaign succeeds despite a lost reply", campaign.into_future()).await??;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         assert_eq!(service.children(&path).await?.len(), 1);
-        proxy.inject(Fault::BeforeReply(OpCode::Multi));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
         soon("proclaim succeeds despite a lost reply", leadership.proclaim("said")).await??;
         assert!(!proxy.is_armed());
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("resign succeeds despite a lost reply", leadership.resign()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
@@ -488,7 +490,7 @@ async fn restarted_leader_keeps_leadership_by_resuming_its_session() -> TestResu
     wait_for_children(&service, &path, 2).await?;
     // Simulate a process that exits without resigning or closing its session.
     let session = client.detach().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let client =
         Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT).resume(session).connect().await?;
     let resumed =
@@ -559,7 +561,9 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("leader");
     let election = Election::at(&path).on(&client);
-    for fault in [None, Some(Fault::BeforeRequest(OpCode::Create2)), Some(Fault::BeforeReply(OpCode::Create2))] {
+    for fault in
+        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))]
+    {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
@@ -584,7 +588,7 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
     Ok(())
 }
 
-/// The work closure can borrow local variables when the run is awaited in the same scope. It used to require clones.
+/// The work closure of `Election::run` can borrow local variables when the run is awaited in the same scope.
 #[tokio::test]
 async fn leader_work_can_borrow_local_variables() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -1,16 +1,16 @@
-//! Tests the campaign delays of `Jitter` over many elections: candidates that start together win in proportion to their
-//! weights.
+//! Tests the campaign delays of `CampaignJitter` over many elections: candidates that start together win in proportion
+//! to their weights.
 //!
 //! The tests advance the clock manually, so they do not depend on the speed of the machine.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{Clock, Service, TestResult, soon};
+use crate::support::{PausedClockGuard, TestResult, TestService, soon};
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::Election;
-use menagerie_recipes::election::Jitter;
+use menagerie_recipes::election::CampaignJitter;
 use tokio::task::JoinSet;
 
 const ELECTIONS: usize = 200;
@@ -18,12 +18,12 @@ const UNIT: Duration = Duration::from_secs(1);
 
 /// Runs `ELECTIONS` elections between two candidates that start together, and returns the number that the first
 /// candidate wins. `longest` is the maximum campaign delay. No candidate enqueues until the clock advances.
-async fn count_first_candidate_wins(jitters: [Jitter; 2], longest: Duration) -> TestResult<usize> {
-    let service = Service::server().await?;
+async fn count_first_candidate_wins(jitters: [CampaignJitter; 2], longest: Duration) -> TestResult<usize> {
+    let service = TestService::server().await?;
     let client = service.client().await?;
     service.create_znode(&service.path("elections")).await?;
     let mut campaigns = JoinSet::new();
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     for number in 0..ELECTIONS {
         let path = service.path(&format!("elections/{number}"));
         // Create the parent first, so that the queue order is the order of two creates in one session.
@@ -52,7 +52,7 @@ async fn count_first_candidate_wins(jitters: [Jitter; 2], longest: Duration) -> 
     let (queued, wins) = counts(&service, &client).await?;
     assert_eq!(queued, 2 * ELECTIONS);
     drop(clock);
-    // Keep every leadership, so that no second candidate takes over.
+    // Keep every leadership guard, so that no losing candidate takes over.
     let mut leaders = Vec::new();
     while leaders.len() < ELECTIONS {
         leaders.push(soon("a leader is elected", campaigns.join_next()).await?.ok_or("no candidate is left")???);
@@ -62,7 +62,7 @@ async fn count_first_candidate_wins(jitters: [Jitter; 2], longest: Duration) -> 
 }
 
 /// Returns the total number of queued candidates, and the number of queues that the first candidate heads.
-async fn counts(service: &Service, client: &Client) -> TestResult<(usize, usize)> {
+async fn counts(service: &TestService, client: &Client) -> TestResult<(usize, usize)> {
     let (mut queued, mut wins) = (0, 0);
     for number in 0..ELECTIONS {
         let queue = Election::at(service.path(&format!("elections/{number}"))).on(client).candidates().await?;
@@ -72,10 +72,11 @@ async fn counts(service: &Service, client: &Client) -> TestResult<(usize, usize)
     Ok((queued, wins))
 }
 
-/// A correct implementation exceeds these bounds less than once in ten million runs.
+/// A candidate with weight 3 must win about three quarters of the elections against one with weight 1. A correct
+/// implementation falls outside the accepted range less than once in ten million runs.
 #[tokio::test]
 async fn candidates_win_in_proportion_to_their_weights() -> TestResult {
-    let weight = |weight| Jitter::Weight { weight, unit: UNIT };
+    let weight = |weight| CampaignJitter::Weight { weight, unit: UNIT };
     let wins = count_first_candidate_wins([weight(3), weight(1)], 10 * UNIT).await?;
     assert!((115..=183).contains(&wins), "won {wins} of {ELECTIONS} at weight 3:1; expected about 150");
     Ok(())
@@ -83,7 +84,7 @@ async fn candidates_win_in_proportion_to_their_weights() -> TestResult {
 
 #[tokio::test]
 async fn random_delays_split_elections_evenly() -> TestResult {
-    let wins = count_first_candidate_wins([Jitter::Random(UNIT); 2], UNIT).await?;
+    let wins = count_first_candidate_wins([CampaignJitter::Random(UNIT); 2], UNIT).await?;
     assert!((60..=140).contains(&wins), "won {wins} of {ELECTIONS}; expected about 100");
     Ok(())
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::support::{Service, TestResult, soon};
+use crate::support::{TestResult, TestService, soon};
 use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::semaphore::Permits;
-use menagerie_recipes::{Counter, Error, Lock, Queue, RateLimit, Semaphore, Shared};
+use menagerie_recipes::semaphore::SemaphoreLimit;
+use menagerie_recipes::{Counter, Error, Lock, Queue, RateLimit, Semaphore, SharedValue};
 
 fn message<T>(outcome: Result<T, impl std::fmt::Display>) -> String {
     outcome.err().map_or_else(|| "no error".to_owned(), |error| error.to_string())
@@ -16,7 +16,7 @@ fn message<T>(outcome: Result<T, impl std::fmt::Display>) -> String {
 /// its index.
 #[tokio::test]
 async fn error_messages_include_the_znode_path() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let client = &service.client().await?;
     let (root, text) = (service.path("app"), service.path("text"));
     let lock = Lock::at(format!("{root}/lock")).on(client);
@@ -41,9 +41,9 @@ async fn error_messages_include_the_znode_path() -> TestResult {
     assert_eq!(message(guard.release().await), gone);
 
     let queue = Queue::<u32>::at(format!("{root}/queue")).on(client).bounded(0, true);
-    let pool = Semaphore::at(format!("{root}/pool"), Permits::Fixed(2)).on(client);
+    let pool = Semaphore::at(format!("{root}/pool"), SemaphoreLimit::Fixed(2)).on(client);
     let limit = RateLimit::at(format!("{root}/limit"), 0, Duration::from_secs(1)).on(client);
-    let shared = Shared::open(&text, 1).on(client).await?;
+    let shared = SharedValue::open(&text, 1).on(client).await?;
     for (error_message, path) in [
         (message(queue.put(&1).await), format!("{root}/queue")),
         (message(pool.acquire_many(3).await), format!("{root}/pool")),

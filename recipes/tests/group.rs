@@ -4,30 +4,30 @@
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
     start_with_proxy,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::codec::Json;
-use menagerie_recipes::group::{Member, Members};
+use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
 use menagerie_recipes::{Error, Group, NodeStatus, OnConflict};
 
 /// Returns the id and payload of each member.
-fn payloads(members: &Members) -> Vec<(String, String)> {
+fn payloads(members: &GroupWatcher) -> Vec<(String, String)> {
     members.now().iter().map(|peer| (peer.id.clone(), String::from_utf8_lossy(&peer.payload).into_owned())).collect()
 }
 
 /// Waits until the members' ids and payloads equal `wanted`.
-async fn wait_for_members(members: &Members, wanted: &[(&str, &str)]) -> TestResult {
+async fn wait_for_members(members: &GroupWatcher, wanted: &[(&str, &str)]) -> TestResult {
     let wanted: Vec<_> = wanted.iter().map(|(id, payload)| ((*id).to_owned(), (*payload).to_owned())).collect();
     eventually("the member list matches", async || Ok(payloads(members)), |now| *now == wanted).await?;
     Ok(())
 }
 
 /// Waits until the member is present in a session other than `old`, and returns the new session id.
-async fn wait_for_new_session(member: &Member, old: i64) -> TestResult<i64> {
+async fn wait_for_new_session(member: &GroupMemberGuard, old: i64) -> TestResult<i64> {
     let mut status = member.status();
     let is_new = |status: &NodeStatus| matches!(status, NodeStatus::Present { session } if *session != old);
     let status = soon("the member rejoins", status.wait_for(is_new)).await??.clone();
@@ -39,7 +39,7 @@ async fn wait_for_new_session(member: &Member, old: i64) -> TestResult<i64> {
 
 #[tokio::test]
 async fn observers_see_members_and_their_payloads() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("group");
     let (client, other) = (service.client().await?, service.client().await?);
     let members = Group::at(&path).on(&other).members().await?;
@@ -112,7 +112,7 @@ async fn scenario_07_members_rejoin_after_session_expiry() -> TestResult {
 
 #[tokio::test]
 async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("group");
     let (old, new) = (service.client().await?, service.client().await?);
     let before = Group::join(&path, "host-7").on(&old).payload("before").await?;
@@ -137,7 +137,7 @@ async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResul
 
 #[tokio::test]
 async fn replaced_member_does_not_take_its_name_back_until_it_is_free() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("group");
     let (first, second) = (service.client().await?, service.client().await?);
     let replaced = Group::join(&path, "host-7").on(&first).payload("first").on_conflict(OnConflict::Replace).await?;
@@ -215,16 +215,16 @@ async fn scenario_18_group_operations_survive_lost_replies() -> TestResult {
     // Create the parent first, so that the faults hit the create of the member itself.
     group.join("first").await?.leave().await?;
     for op in [OpCode::Create2, OpCode::GetData] {
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         let member = soon("join succeeds despite a lost reply", group.join("a").payload("one").into_future()).await??;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         let czxid = client.get_data(member.path()).await?.1.czxid;
-        proxy.inject(Fault::BeforeReply(OpCode::SetData));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
         soon("set succeeds despite a lost reply", member.set("two")).await??;
         assert!(!proxy.is_armed());
         let (data, stat) = client.get_data(member.path()).await?;
         assert_eq!((&data[..], stat.czxid), (&b"two"[..], czxid), "the znode must not be recreated");
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("leave succeeds despite a lost reply", member.leave()).await??;
         assert!(!proxy.is_armed());
         assert!(service.children(&path).await?.is_empty());
@@ -262,7 +262,9 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("group");
     let group = Group::at(&path).on(&client);
-    for fault in [None, Some(Fault::BeforeRequest(OpCode::Create2)), Some(Fault::BeforeReply(OpCode::Create2))] {
+    for fault in
+        [None, Some(ProxyFault::BeforeRequest(OpCode::Create2)), Some(ProxyFault::BeforeReply(OpCode::Create2))]
+    {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
@@ -287,7 +289,7 @@ async fn dropping_all_handles_removes_all_watches() -> TestResult {
     let (first, second) = (group.join("a").await?, group.join("b").await?);
     let members = group.members().await?;
     let receiver = members.watch();
-    // On an external service, `Service::watches` does not count child watches.
+    // Require only two watches, because `TestService::watches` does not count child watches on an external service.
     eventually("the watches are set", || service.watches(), |count| *count >= 2).await?;
     drop((first, second, members));
     eventually("the receiver sees the members leave", async || Ok(receiver.borrow().len()), |count| *count == 0)

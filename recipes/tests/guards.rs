@@ -1,25 +1,26 @@
-//! Tests for behaviour that all guards share: listing contenders, and revocation requests.
+//! Tests for behaviour that several kinds of guard share: revocation requests, listing contenders, and error
+//! conversions.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, Service, TestResult, eventually, lead_until_lost, soon, start_with_client, start_with_proxy,
-    wait_for_children,
+    LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_client,
+    start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_recipes::election::{CandidateRole, ElectionProfile};
-use menagerie_recipes::lock::Exclusive;
-use menagerie_recipes::semaphore::{Permits, Semaphore};
-use menagerie_recipes::{Barrier, Contenders, Election, Error, Lock, LossPolicy, LossReason, RwLock, with_client};
+use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
+use menagerie_recipes::{Barrier, ContenderStream, Election, Error, Lock, LossPolicy, LossReason, RwLock, with_client};
 
 /// A revocation grace period that is short enough for a test to wait out.
 const SHORT_GRACE: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn rw_lock_revocation_request_reaches_all_holders_and_no_waiters() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("table");
     let (lock, revoker) = (RwLock::at(&path).on(&client), RwLock::at(&path).on(&other));
@@ -80,11 +81,13 @@ async fn revoke_after_applies_across_upgrade_and_downgrade() -> TestResult {
 
 #[tokio::test]
 async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("pool");
-    let (pool, revoker) =
-        (Semaphore::at(&path, Permits::Fixed(4)).on(&client), Semaphore::at(&path, Permits::Fixed(4)).on(&other));
+    let (pool, revoker) = (
+        Semaphore::at(&path, SemaphoreLimit::Fixed(4)).on(&client),
+        Semaphore::at(&path, SemaphoreLimit::Fixed(4)).on(&other),
+    );
     let one = pool.acquire().payload("host-1").await?;
     let three = pool.acquire_many(3).payload("host-2").revoke_after(SHORT_GRACE).await?;
     let next = tokio::spawn(pool.acquire_many(3).into_future());
@@ -213,14 +216,14 @@ async fn revoking_one_of_multiple_locks_releases_only_that_lock() -> TestResult 
 }
 
 /// Waits for the next contender list and returns each contender's payload.
-async fn next(contenders: &mut Contenders) -> TestResult<Vec<String>> {
+async fn next(contenders: &mut ContenderStream) -> TestResult<Vec<String>> {
     let queue = soon("the next contender list arrives", contenders.next()).await?.ok_or("stream ended")??;
     Ok(queue.iter().map(|one| String::from_utf8_lossy(&one.payload).into_owned()).collect())
 }
 
 #[tokio::test]
 async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     for (name, profile) in [("latch", ElectionProfile::Latch), ("selector", ElectionProfile::Selector)] {
         let path = service.path(name);
@@ -253,9 +256,9 @@ async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
 
 #[tokio::test]
 async fn semaphore_holder_and_waiter_streams_report_changes() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    let pool = Semaphore::at(service.path("pool"), Permits::Fixed(2));
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(2));
     let (mut holders, mut waiters) =
         with_client(other, async { TestResult::Ok((pool.watch_holders().await?, pool.watch_waiters().await?)) })
             .await?;
@@ -264,7 +267,7 @@ async fn semaphore_holder_and_waiter_streams_report_changes() -> TestResult {
         let both = pool.acquire_many(2).payload("host-1").await?;
         assert_eq!(next(&mut holders).await?, ["host-1", "host-1"]);
         // The stream may skip intermediate lists, but always yields the latest one.
-        let wait_for_payloads = async |contenders: &mut Contenders, wanted: &[&str]| {
+        let wait_for_payloads = async |contenders: &mut ContenderStream, wanted: &[&str]| {
             while next(contenders).await? != wanted {}
             TestResult::Ok(())
         };
@@ -289,7 +292,7 @@ async fn semaphore_holder_and_waiter_streams_report_changes() -> TestResult {
 /// ended.
 #[tokio::test]
 async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("maintenance");
     for is_dropped in [false, true] {
@@ -301,7 +304,7 @@ async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestR
             soon("the barrier is lifted", barrier.lift()).await??;
         }
         soon("the waiter is released", Barrier::wait(&path).on(&other).into_future()).await??;
-        let guard = Exclusive::at(&path).on(&client).acquire().await?;
+        let guard = ExclusiveLock::at(&path).on(&client).acquire().await?;
         other.set_data(&path, "__REVOKE__", Version::Any).await?;
         soon("the holder receives the request", guard.revocation()).await??;
         if is_dropped {
@@ -309,12 +312,16 @@ async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestR
         } else {
             soon("the lock is released", guard.release()).await??;
         }
-        drop(soon("another client acquires the lock", Exclusive::at(&path).on(&other).acquire().into_future()).await??);
+        drop(
+            soon("another client acquires the lock", ExclusiveLock::at(&path).on(&other).acquire().into_future())
+                .await??,
+        );
     }
     Ok(())
 }
 
-/// Uses only this crate's exports, including its re-exports of `Client`, `Version` and `CreateMode`.
+/// The `?` operator converts client errors and loss errors into `Error`. The test also uses this crate's re-exports of
+/// `Client`, `Version` and `CreateMode`.
 #[tokio::test]
 async fn question_mark_converts_client_and_loss_errors() -> TestResult {
     use menagerie_recipes::{Client, CreateMode, client::Version};

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Proxy, Service, TestResult, eventually, soon};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, soon};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::lock::{Exclusive, Lock};
+use menagerie_recipes::lock::{ExclusiveLock, Lock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +29,7 @@ struct WatchCounts {
 }
 
 impl WatchCounts {
-    async fn fetch(service: &Service) -> TestResult<Self> {
+    async fn fetch(service: &TestService) -> TestResult<Self> {
         let mut socket = TcpStream::connect(service.hosts()).await?;
         socket.write_all(b"mntr").await?;
         let mut text = String::new();
@@ -48,7 +48,7 @@ impl WatchCounts {
     }
 
     /// Waits until the server has exactly `watches` watches, and returns the counters.
-    async fn wait_for_watches(service: &Service, description: &str, watches: usize) -> TestResult<Self> {
+    async fn wait_for_watches(service: &TestService, description: &str, watches: usize) -> TestResult<Self> {
         eventually(description, || WatchCounts::fetch(service), |counts| counts.watches == watches).await
     }
 }
@@ -56,8 +56,8 @@ impl WatchCounts {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
     const SESSIONS: usize = 4;
-    let service = Service::server().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let service = TestService::server().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let mut clients = Vec::new();
     for _ in 0..SESSIONS {
         clients.push(proxy.client().await?);
@@ -107,8 +107,8 @@ async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exclusive_lock_handover_wakes_all_waiters() -> TestResult {
     const HANDOVERS: usize = 5;
-    let service = Service::server().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let service = TestService::server().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let path = service.path("exclusive");
     let (held, mut holders) = mpsc::unbounded_channel();
     let mut contenders = JoinSet::new();
@@ -138,10 +138,10 @@ async fn exclusive_lock_handover_wakes_all_waiters() -> TestResult {
 
 /// Acquires the lock, sends a release trigger through `held`, and releases the lock when the trigger fires.
 async fn contend(client: Client, path: String, held: mpsc::UnboundedSender<oneshot::Sender<()>>) -> TestResult {
-    let guard = Exclusive::at(path).on(&client).acquire().await?;
-    let (release_tx, requests) = oneshot::channel();
+    let guard = ExclusiveLock::at(path).on(&client).acquire().await?;
+    let (release_tx, release_rx) = oneshot::channel();
     held.send(release_tx)?;
-    requests.await?;
+    release_rx.await?;
     guard.release().await?;
     client.close().await?;
     Ok(())

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Service, TestResult, eventually, poll_times, soon, start_with_client, start_with_proxy,
+    PollOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client, start_with_proxy,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
@@ -13,7 +13,7 @@ use menagerie_recipes::{Error, Latch};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_are_released_only_when_the_count_reaches_zero() -> TestResult {
     const COUNT: u32 = 8;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("latch");
     let own = Latch::at(&path, COUNT).on(&service.client().await?);
     let mut waiting = Vec::new();
@@ -47,7 +47,7 @@ async fn scenario_18_count_down_applies_once_despite_a_lost_reply() -> TestResul
     let (service, client, proxy) = start_with_proxy().await?;
     let latch = Latch::at(service.path("latch"), 5).on(&client);
     assert_eq!(latch.count_down().await?, 4);
-    for (fault, left) in [(Fault::BeforeReply(OpCode::Multi), 3), (Fault::BeforeRequest(OpCode::Multi), 2)] {
+    for (fault, left) in [(ProxyFault::BeforeReply(OpCode::Multi), 3), (ProxyFault::BeforeRequest(OpCode::Multi), 2)] {
         proxy.inject(fault);
         assert_eq!(soon("`count_down` returns", latch.count_down()).await??, left, "{fault:?}");
         assert!(!proxy.is_armed());

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Fault, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault,
+    FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client,
+    start_with_proxy, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, MultiOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::lock::{Lock, LockGuard};
-use menagerie_recipes::{Error, GuardedWorkError, LossPolicy, LossReason, Naming, Parents, with_client};
+use menagerie_recipes::{Error, GuardedWorkError, LockNaming, LossPolicy, LossReason, ParentPolicy, with_client};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contenders_hold_the_lock_one_at_a_time_in_fifo_order() -> TestResult {
@@ -123,7 +123,7 @@ async fn scenario_06_spurious_wakeups_do_not_extend_the_timeout() -> TestResult 
 #[test]
 fn scenario_05_a_guard_can_be_dropped_outside_any_runtime() -> TestResult {
     let runtime = tokio::runtime::Runtime::new()?;
-    let service = runtime.block_on(Service::start())?;
+    let service = runtime.block_on(TestService::start())?;
     let path = service.path("lock");
     let (client, guard) = runtime.block_on(async {
         let client = service.client().await?;
@@ -142,7 +142,7 @@ fn scenario_05_a_guard_can_be_dropped_outside_any_runtime() -> TestResult {
 #[test]
 fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
     let runtime = tokio::runtime::Runtime::new()?;
-    let service = runtime.block_on(Service::start())?;
+    let service = runtime.block_on(TestService::start())?;
     let client = runtime.block_on(service.client())?;
     let (taken, given) = (service.path("taken"), service.path("given"));
     let short_lived = tokio::runtime::Runtime::new()?;
@@ -186,13 +186,13 @@ async fn scenario_18_acquire_and_release_apply_once_despite_lost_replies() -> Te
     lock.clone().await?.release().await?;
 
     for op in [OpCode::Create2, OpCode::GetChildren, OpCode::GetData] {
-        proxy.inject(Fault::BeforeReply(op));
+        proxy.inject(ProxyFault::BeforeReply(op));
         let guard = soon("acquire succeeds despite a lost reply", lock.clone().into_future()).await??;
         // The holder watches its own znode only after the acquisition returns, so the fault may not have fired yet.
         wait_for_fault(&proxy).await?;
         assert_eq!(service.children(&path).await?.len(), 1);
 
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("release succeeds despite a lost reply", guard.release()).await??;
         assert!(!proxy.is_armed());
         assert!(service.children(&path).await?.is_empty());
@@ -227,7 +227,7 @@ const SHORT_SESSION: Duration = Duration::from_millis(1200);
 
 /// Acquires the lock in a short session and then partitions the client. Returns `None` if the machine stalled for so
 /// long that the lock was lost first.
-async fn acquire_and_partition(proxy: &Proxy, path: &str) -> TestResult<Option<(Client, LockGuard)>> {
+async fn acquire_and_partition(proxy: &FaultProxy, path: &str) -> TestResult<Option<(Client, LockGuard)>> {
     proxy.heal();
     let client = Client::builder().hosts(proxy.hosts()).session_timeout(SHORT_SESSION).connect_timeout(WAIT_TIMEOUT);
     let client = client.connect().await?;
@@ -239,12 +239,12 @@ async fn acquire_and_partition(proxy: &Proxy, path: &str) -> TestResult<Option<(
     Ok(guard.is_valid().then_some((client, guard)))
 }
 
-/// Checks `is_valid` on the old guard as soon as the next client acquires the lock. The check does not depend on a
-/// background task running on time.
+/// A partitioned holder's guard must be invalid by the time that another client acquires the lock. The test calls
+/// `is_valid` right after that acquisition, so it does not depend on a background task running on time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquires() -> TestResult {
     let (service, other) = start_with_client().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let path = service.path("lock");
     let held = async {
         loop {
@@ -390,7 +390,7 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
 
 #[tokio::test]
 async fn contenders_are_listed_in_order_with_their_payloads() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (first, second) = (service.client().await?, service.client().await?);
     let path = service.path("lock");
     assert!(Lock::at(&path).on(&first).contenders().await?.is_empty());
@@ -415,7 +415,7 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
     // Children that are not contenders are ignored.
     client.create(&format!("{path}/config"), "", CreateMode::Persistent).await?;
     assert_eq!(lock.contenders().await?.len(), 1);
-    let refused = lock.acquire().naming(Naming::Kazoo).await;
+    let refused = lock.acquire().naming(LockNaming::Kazoo).await;
     assert!(matches!(&refused, Err(Error::ForeignNames { names: foreign, .. }) if *foreign == names), "{refused:?}");
     wait_for_children(&service, &path, 2).await?;
     drop(guard);
@@ -426,10 +426,10 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
 async fn missing_parents_are_created_or_required() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/lock");
-    let refused = Lock::acquire(&path).on(&client).parents(Parents::Require).await;
+    let refused = Lock::acquire(&path).on(&client).parents(ParentPolicy::Require).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     drop(Lock::acquire(&path).on(&client).await?);
-    drop(Lock::acquire(service.path("plain/lock")).on(&client).parents(Parents::Persistent).await?);
+    drop(Lock::acquire(service.path("plain/lock")).on(&client).parents(ParentPolicy::Persistent).await?);
     let invalid = Lock::acquire("no-slash").on(&client).await;
     assert!(matches!(invalid, Err(Error::Path { .. })), "{invalid:?}");
     Ok(())

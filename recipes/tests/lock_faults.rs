@@ -4,7 +4,7 @@
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 use crate::support::{
-    Fault, LONG_SESSION_TIMEOUT, Proxy, TestResult, eventually, soon, start_with_client, start_with_proxy,
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, start_with_client, start_with_proxy,
     wait_for_children,
 };
 use menagerie_core::client::{Client, Version};
@@ -22,7 +22,8 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
     let followers: Vec<_> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
     let [ahead, behind] = followers[..] else { return Err("expected two followers".into()) };
     let address = |id| ensemble.address(id).map(|address| address.to_string()).ok_or("no such member");
-    let (to_ahead, to_behind) = (Proxy::start(&address(ahead)?).await?, Proxy::start(&address(behind)?).await?);
+    let (to_ahead, to_behind) =
+        (FaultProxy::start(&address(ahead)?).await?, FaultProxy::start(&address(behind)?).await?);
     let observer = Client::builder().hosts(address(leader)?).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
     observer.create("/lock", "", CreateMode::Persistent).await?;
     for is_dropped in [true, false] {
@@ -32,7 +33,7 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
         let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
         // Sync first, so that this follower has the directory and the fault hits the create of the contender itself.
         soon("the follower is up to date", client.sync("/lock")).await??;
-        to_ahead.inject_partition(Fault::BeforeReply(OpCode::Create2));
+        to_ahead.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
         ensemble.mute(leader, behind);
         let lock = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired);
         let acquisition = tokio::spawn(lock.into_future());
@@ -70,7 +71,7 @@ async fn scenario_11_retried_release_does_not_affect_a_new_acquisition() -> Test
     let path = service.path("lock");
     let lock = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired);
     let old = lock.clone().await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Delete));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Delete));
     let release = tokio::spawn(old.release());
     eventually("the release is applied", || service.children(&path), Vec::is_empty).await?;
     let deletes = proxy.request_count(OpCode::Delete);

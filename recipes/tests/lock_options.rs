@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, Fault, LONG_SESSION_TIMEOUT, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
+    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{Contender, Error, Lock, LossPolicy, LossReason, Naming, Parents, with_client};
+use menagerie_recipes::{ContenderInfo, Error, Lock, LockNaming, LossPolicy, LossReason, ParentPolicy, with_client};
 
 #[tokio::test]
 async fn holder_receives_a_revocation_request() -> TestResult {
@@ -46,7 +46,7 @@ async fn revocation_request_with_a_lost_reply_reaches_only_one_holder() -> TestR
     let lock = Lock::at(service.path("lock")).on(&other);
     let guard = lock.acquire().await?;
     let next = lock.enqueue().await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::SetData));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::SetData));
     let requesting = Lock::at(service.path("lock")).on(&client);
     let requesting = tokio::spawn(async move { requesting.request_revoke("maintenance").await });
     soon("the holder receives the request", guard.revocation()).await??;
@@ -98,7 +98,7 @@ async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult 
     Ok(())
 }
 
-/// The lease ends without the holder's cooperation, so it also covers a holder that hangs.
+/// A lock's lease ends without the holder's cooperation, so the lock is released even if the holder hangs.
 #[tokio::test]
 async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -121,7 +121,7 @@ async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult 
 async fn acquire_all_locks_in_sorted_order_and_releases_in_reverse() -> TestResult {
     let (service, client) = start_with_client().await?;
     let paths = ["c", "a", "b", "a"].map(|name| service.path(name));
-    let locks = Lock::acquire_all(paths).on(&client).parents(Parents::Persistent).await?;
+    let locks = Lock::acquire_all(paths).on(&client).parents(ParentPolicy::Persistent).await?;
     let sorted = ["a", "b", "c"].map(|name| service.path(name));
     assert!(locks.iter().zip(&sorted).all(|(guard, path)| guard.path().starts_with(&format!("{path}/"))));
     assert!(locks.len() == 3 && locks.is_valid());
@@ -141,14 +141,14 @@ async fn acquire_all_locks_in_sorted_order_and_releases_in_reverse() -> TestResu
 
 #[tokio::test]
 async fn acquire_all_is_all_or_nothing() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let guard = Lock::acquire(&b).on(&other).await?;
     let all = Lock::acquire_all([&a, &b]).on(&client);
     let late = all.clone().timeout(Duration::from_millis(200)).await;
     assert!(late.is_err_and(|error| error.is_timeout()));
-    let foreign = all.clone().naming(Naming::Kazoo).await;
+    let foreign = all.clone().naming(LockNaming::Kazoo).await;
     assert!(matches!(foreign, Err(Error::ForeignNames { .. })), "{foreign:?}");
     eventually("the locks acquired so far are released", || service.children(&a), Vec::is_empty).await?;
     guard.release().await?;
@@ -168,7 +168,7 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
 /// another client acquired that lock. `acquire_all` still returned guards for all locks.
 #[tokio::test]
 async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
@@ -191,7 +191,7 @@ async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
 /// possibly to a different service.
 #[tokio::test]
 async fn acquire_all_does_not_restart_after_the_client_is_closed() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
@@ -208,7 +208,7 @@ async fn acquire_all_does_not_restart_after_the_client_is_closed() -> TestResult
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acquire_all_does_not_deadlock_on_different_path_orders() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let mut tasks = Vec::new();
     for names in [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "a"]] {
         let client = service.client().await?;
@@ -282,8 +282,8 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
     let lock = Lock::at(&path).on(&client);
     lock.acquire().await?.release().await?;
     for (at_create, at_reclaim) in [
-        (Fault::BeforeReply(OpCode::Create2), Fault::BeforeReply(OpCode::Multi)),
-        (Fault::BeforeRequest(OpCode::Create2), Fault::BeforeRequest(OpCode::Multi)),
+        (ProxyFault::BeforeReply(OpCode::Create2), ProxyFault::BeforeReply(OpCode::Multi)),
+        (ProxyFault::BeforeRequest(OpCode::Create2), ProxyFault::BeforeRequest(OpCode::Multi)),
     ] {
         proxy.inject(at_create);
         let acquire = lock.acquire().durable("host-7").loss_policy(LossPolicy::Expired);
@@ -311,7 +311,7 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
 /// that znode. The next waiter acquired the lock while the owner's work was half done.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("lock");
     for is_held in [false, true] {
         let first = service.client().await?;
@@ -322,7 +322,8 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
         drop(ticket);
         let client = service.client().await?;
         let lock = Lock::at(&path).on(&client);
-        // A reclaim behind another holder never completes. A slow machine can only end that sweep early.
+        // A reclaim behind another holder never completes, so stop polling after a short idle time. On a slow machine
+        // this can end the loop early but cannot fail it.
         let idle = if is_held { Duration::from_secs(1) } else { WAIT_TIMEOUT };
         for times in 1.. {
             let reclaimed = poll_times(lock.reclaim("host-7"), times, idle).await;
@@ -354,7 +355,7 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
 #[tokio::test]
 async fn watching_and_revocation_work_with_every_naming_scheme() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for (naming, name) in [(Naming::Kazoo, "kazoo"), (Naming::ZooKeeper, "zookeeper")] {
+    for (naming, name) in [(LockNaming::Kazoo, "kazoo"), (LockNaming::ZooKeeper, "zookeeper")] {
         let lock = Lock::at(service.path(name)).on(&client).naming(naming);
         let guard = lock.acquire().await?;
         let mut queues = lock.watch_contenders().await?;
@@ -394,10 +395,11 @@ async fn abandoned_durable_lock_is_removed_when_the_last_client_is_dropped() -> 
     Ok(())
 }
 
-/// Regression test: the delete was queued behind the session close, so the durable lock was held forever.
+/// Regression test: the delete of a dropped durable lock was queued behind the session close, so the lock was held
+/// forever.
 #[tokio::test]
 async fn dropped_durable_lock_is_removed_before_the_client_closes() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, path) = (service.client().await?, service.path("lock"));
     drop(Lock::acquire(&path).on(&client).durable("host-7").await?);
     client.close().await?;
@@ -412,7 +414,7 @@ async fn contender_stream_reports_every_change() -> TestResult {
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let mut queues = with_client(watcher.clone(), Lock::watch_contenders(&path)).await?;
-    let paths = |queue: Vec<Contender>| queue.into_iter().map(|one| one.path).collect::<Vec<_>>();
+    let paths = |queue: Vec<ContenderInfo>| queue.into_iter().map(|one| one.path).collect::<Vec<_>>();
     let mut next =
         async || TestResult::Ok(soon("the next list arrives", queues.next()).await?.map(|queue| queue.map(paths)));
     assert_eq!(next().await?.ok_or("stream ended")??, Vec::<String>::new());

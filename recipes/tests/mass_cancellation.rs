@@ -4,57 +4,58 @@
 use std::pin::Pin;
 use std::task::{Context, Waker};
 
-use crate::support::{Proxy, Service, TestResult, eventually, wait_for_requests};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, wait_for_requests};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Error, Lock, RwLock, Semaphore};
 
 const ACQUISITIONS: usize = 100;
 
 /// A type-erased acquisition of a lock, a write lock or a permit.
-type Acquisition = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+type AcquireFuture = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
-fn acquisition(client: &Client, path: &str, number: usize) -> Acquisition {
+fn acquisition(client: &Client, path: &str, number: usize) -> AcquireFuture {
     let (client, path) = (client.clone(), path.to_owned());
     match number % 3 {
         0 => Box::pin(async move { Lock::acquire(path + "/lock").on(&client).await.map(drop) }),
         1 => Box::pin(async move { RwLock::write(path + "/rw").on(&client).await.map(drop) }),
         _ => Box::pin(async move {
-            Semaphore::at(path + "/semaphore", Permits::Fixed(1)).on(&client).acquire().await.map(drop)
+            Semaphore::at(path + "/semaphore", SemaphoreLimit::Fixed(1)).on(&client).acquire().await.map(drop)
         }),
     }
 }
 
-/// A lagging member that has not answered the create requests of many cancelled acquisitions.
-struct MassCancellation {
-    service: Service,
-    proxy: Proxy,
+/// A client whose `ACQUISITIONS` acquisitions were all cancelled while a lagging member had not yet answered their
+/// create requests.
+struct MassCancelFixture {
+    service: TestService,
+    proxy: FaultProxy,
     client: Client,
 }
 
-impl MassCancellation {
+impl MassCancelFixture {
     async fn start() -> TestResult<Self> {
-        let service = Service::ensemble(3).await?;
+        let service = TestService::ensemble(3).await?;
         for name in ["lock", "rw", "semaphore", "semaphore/locks"] {
             service.create_znode(&service.path(name)).await?;
         }
         let members = service.members().ok_or("no ensemble")?;
         let leader = members.leader().await;
         let slow = members.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
-        let proxy = Proxy::start(&members.address(slow).ok_or("no address")?.to_string()).await?;
+        let proxy = FaultProxy::start(&members.address(slow).ok_or("no address")?.to_string()).await?;
         let client = proxy.client().await?;
         client.sync("/").await?;
         service.lag(slow).await?;
-        let mut storm: Vec<_> = (0..ACQUISITIONS)
+        let mut acquisitions: Vec<_> = (0..ACQUISITIONS)
             .map(|number| acquisition(&client, service.path("").trim_end_matches('/'), number))
             .collect();
         let mut context = Context::from_waker(Waker::noop());
-        for one in &mut storm {
+        for one in &mut acquisitions {
             assert!(one.as_mut().poll(&mut context).is_pending());
         }
         wait_for_requests(&proxy, OpCode::Create2, ACQUISITIONS).await?;
-        Ok(MassCancellation { service, proxy, client })
+        Ok(MassCancelFixture { service, proxy, client })
     }
 
     /// Waits until all contender znodes are removed, and returns the number of listings that the client sent.
@@ -71,11 +72,11 @@ impl MassCancellation {
 /// cancellations, other clients waited 52 s for the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResult {
-    let storm = MassCancellation::start().await?;
-    storm.service.catch_up();
-    assert_eq!(storm.wait_for_cleanup().await?, 0, "the create replies must suffice for the cleanup");
+    let fixture = MassCancelFixture::start().await?;
+    fixture.service.catch_up();
+    assert_eq!(fixture.wait_for_cleanup().await?, 0, "the create replies must suffice for the cleanup");
     assert_eq!(
-        (storm.proxy.request_count(OpCode::Create2), storm.proxy.request_count(OpCode::Delete)),
+        (fixture.proxy.request_count(OpCode::Create2), fixture.proxy.request_count(OpCode::Delete)),
         (ACQUISITIONS, ACQUISITIONS)
     );
     Ok(())
@@ -83,11 +84,11 @@ async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
-    let storm = MassCancellation::start().await?;
-    storm.proxy.cut();
-    storm.service.catch_up();
-    let listings = storm.wait_for_cleanup().await?;
+    let fixture = MassCancelFixture::start().await?;
+    fixture.proxy.cut();
+    fixture.service.catch_up();
+    let listings = fixture.wait_for_cleanup().await?;
     assert!((1..=3).contains(&listings), "{listings} listings for three directories");
-    assert!(storm.client.state().is_connected());
+    assert!(fixture.client.state().is_connected());
     Ok(())
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, Proxy, Service, TestResult, eventually, soon, wait_for_fault, wait_for_requests};
+use crate::support::{
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, soon, wait_for_fault, wait_for_requests,
+};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::{CreateOptions, SessionCredentials, Version};
@@ -13,8 +15,8 @@ use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::codec::{Codec, Json, Text};
 use menagerie_recipes::master_worker::{
-    Handler, LeastLoaded, Master, MasterEvent, RoundRobin, Strategy, Task, TaskClient, TaskFailure, TaskStatus, Worker,
-    WorkerEvent,
+    AssignedTask, AssignmentStrategy, Handler, LeastLoadedStrategy, Master, MasterEvent, RoundRobinStrategy,
+    TaskClient, TaskFailure, TaskStatus, Worker, WorkerEvent,
 };
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
@@ -27,7 +29,7 @@ struct SquareHandler {
 
 #[async_trait::async_trait]
 impl Handler for SquareHandler {
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         self.handler_calls.fetch_add(1, Ordering::SeqCst);
         self.gate.acquire().await?.forget();
         let number: i64 = task.decode(&Text)?.parse()?;
@@ -40,7 +42,7 @@ struct SumHandler;
 
 #[async_trait::async_trait]
 impl Handler for SumHandler {
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         let numbers: Vec<i64> = task.decode(&Json)?;
         assert!(!numbers.is_empty(), "nothing to add");
         Ok(Json.encode(&numbers.iter().sum::<i64>())?)
@@ -52,7 +54,7 @@ struct LongOutputHandler;
 
 #[async_trait::async_trait]
 impl Handler for LongOutputHandler {
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         let length: isize = task.decode(&Text)?.parse()?;
         let text = "x".repeat(length.unsigned_abs());
         if length < 0 { Err(TaskFailure::new(text)) } else { Ok(text.into()) }
@@ -60,14 +62,14 @@ impl Handler for LongOutputHandler {
 }
 
 /// A running master or worker. Each has its own session, behind a proxy that can partition it.
-struct Process<E> {
-    proxy: Proxy,
+struct MasterOrWorker<E> {
+    proxy: FaultProxy,
     session: Option<SessionCredentials>,
     events: mpsc::UnboundedReceiver<E>,
     run: JoinHandle<Error>,
 }
 
-impl<E: std::fmt::Debug> Process<E> {
+impl<E: std::fmt::Debug> MasterOrWorker<E> {
     /// Discards events until `wanted` returns `Some`, and returns that value.
     async fn wait_for_event<T>(&mut self, description: &str, mut wanted: impl FnMut(&E) -> Option<T>) -> TestResult<T> {
         let listen = async {
@@ -82,7 +84,7 @@ impl<E: std::fmt::Debug> Process<E> {
     }
 
     /// Simulates a partition that lasts longer than the session timeout.
-    async fn expire_session(&self, service: &Service) -> TestResult {
+    async fn expire_session(&self, service: &TestService) -> TestResult {
         self.proxy.partition().await;
         service.expire(self.session).await?;
         self.proxy.heal();
@@ -90,42 +92,46 @@ impl<E: std::fmt::Debug> Process<E> {
     }
 
     /// Simulates a power loss: the process stops without closing its session, which then expires.
-    async fn crash(self, service: &Service) -> TestResult {
+    async fn crash(self, service: &TestService) -> TestResult {
         self.proxy.partition().await;
         self.run.abort();
         service.expire(self.session).await
     }
 }
 
-struct Cluster {
-    service: Service,
+struct MasterWorkerFixture {
+    service: TestService,
     root: String,
     gate: Arc<Semaphore>,
     handler_calls: Arc<AtomicUsize>,
 }
 
-impl Cluster {
+impl MasterWorkerFixture {
     async fn start() -> TestResult<Self> {
-        let service = Service::start().await?;
+        let service = TestService::start().await?;
         let root = service.path("cluster");
-        Ok(Cluster { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() })
+        Ok(MasterWorkerFixture { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() })
     }
 
-    async fn master(&self, name: &str) -> TestResult<Process<MasterEvent>> {
-        self.master_with(name, LeastLoaded).await
+    async fn master(&self, name: &str) -> TestResult<MasterOrWorker<MasterEvent>> {
+        self.master_with(name, LeastLoadedStrategy).await
     }
 
-    async fn master_with(&self, name: &str, strategy: impl Strategy) -> TestResult<Process<MasterEvent>> {
+    async fn master_with(
+        &self,
+        name: &str,
+        strategy: impl AssignmentStrategy,
+    ) -> TestResult<MasterOrWorker<MasterEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let session = client.session();
         let (sender, events) = mpsc::unbounded_channel();
         let master = Master::new().on(&client).root(&self.root).name(name).strategy(strategy);
         let master = master.on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(async move { stopped(master.run().await) });
-        Ok(Process { proxy, session, events, run })
+        Ok(MasterOrWorker { proxy, session, events, run })
     }
 
-    async fn worker(&self, name: &str) -> TestResult<Process<WorkerEvent>> {
+    async fn worker(&self, name: &str) -> TestResult<MasterOrWorker<WorkerEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let session = client.session();
         let (sender, events) = mpsc::unbounded_channel();
@@ -134,21 +140,21 @@ impl Cluster {
         let worker = worker.handler("square", square).handler("sum", SumHandler).handler("long", LongOutputHandler);
         let worker = worker.on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(async move { stopped(worker.run().await) });
-        Ok(Process { proxy, session, events, run })
+        Ok(MasterOrWorker { proxy, session, events, run })
     }
 
     async fn tasks(&self) -> TestResult<TaskClient> {
         Ok(TaskClient::new().on(&self.service.client().await?).root(&self.root))
     }
 
-    /// Lets `handlers` more calls of the `square` handler complete.
-    fn allow_completions(&self, handlers: usize) {
-        self.gate.add_permits(handlers);
+    /// Lets `count` more calls of the `square` handler complete.
+    fn allow_completions(&self, count: usize) {
+        self.gate.add_permits(count);
     }
 
-    /// Sets the `world:anyone` permissions of a znode under the cluster root to `letters`, a subset of `cdrwa`.
-    async fn set_permissions(&self, relative_path: &str, letters: &str) -> TestResult {
-        self.service.set_permissions(&format!("{}/{relative_path}", self.root), letters).await
+    /// Sets the `world:anyone` permissions of a znode under the cluster root to `permissions`, a subset of `cdrwa`.
+    async fn set_permissions(&self, relative_path: &str, permissions: &str) -> TestResult {
+        self.service.set_permissions(&format!("{}/{relative_path}", self.root), permissions).await
     }
 
     /// Deletes a subtree in one transaction, like the shell's `deleteall`.
@@ -223,7 +229,7 @@ fn elected(event: &MasterEvent) -> Option<i32> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_are_submitted_executed_and_collected() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     cluster.allow_completions(10);
     // The start order of the client, worker and master does not matter.
@@ -255,7 +261,7 @@ async fn tasks_are_submitted_executed_and_collected() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_status_stream_reports_progress() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let handle = tasks.submit("square", "3").await?;
     let mut statuses = handle.status();
@@ -280,14 +286,14 @@ async fn task_status_stream_reports_progress() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_rejected() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
     let mut first = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "5").await?;
     let task = first.wait_for_event("w1 starts the task", started).await?;
     let mut second = cluster.worker("w2").await?;
-    // w1 is only partitioned and keeps working, but its session expires.
+    // Worker w1 is only partitioned and keeps working, but its session expires.
     first.proxy.partition().await;
     cluster.service.expire(first.session).await?;
     let reassigned = master.wait_for_event("the task is reassigned", |event| match event {
@@ -312,10 +318,11 @@ async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_reje
     Ok(())
 }
 
-/// The worker's session stays alive, so the commit transaction itself must reject the late result.
+/// A worker must not overwrite a result that another worker has committed. Its session stays alive here, so the commit
+/// transaction itself must reject the late result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
@@ -324,7 +331,7 @@ async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResu
     let task = worker.wait_for_event("w1 starts the task", started).await?;
     // The handler returns and the connection breaks during the commit. While w1 is disconnected, simulate w2 completing
     // the task.
-    worker.proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
+    worker.proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     cluster.allow_completions(1);
     wait_for_fault(&worker.proxy).await?;
     let status = format!("{}/tasks/{task}/status", cluster.root);
@@ -344,8 +351,8 @@ async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResu
 /// task again. The assignment must be atomic, even if its reply is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> TestResult {
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
-        let cluster = Cluster::start().await?;
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
+        let cluster = MasterWorkerFixture::start().await?;
         let tasks = cluster.tasks().await?;
         let mut first = cluster.master("m1").await?;
         first.wait_for_event("m1 is elected", elected).await?;
@@ -356,7 +363,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
         let mut successor = cluster.master("m2").await?;
         first.proxy.inject_partition(fault);
         let handle = tasks.submit("square", "6").await?;
-        let assignments_made = usize::from(matches!(fault, Fault::BeforeReply(_)));
+        let assignments_made = usize::from(matches!(fault, ProxyFault::BeforeReply(_)));
         eventually(
             "m1 is disconnected while assigning",
             async || Ok((first.proxy.is_armed(), cluster.assignments().await?.len())),
@@ -368,7 +375,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
         for _worker in ["w1", "w2"] {
             successor.wait_for_event("m2 sees the workers", joined).await?;
         }
-        // When m2 reports the next worker, it has finished all assignments from its previous scan.
+        // When master m2 reports the next worker, it has finished all assignments from its previous scan.
         let _last = cluster.worker("w3").await?;
         assert_eq!(successor.wait_for_event("m2 sees w3", joined).await?, "w3");
         assert_eq!(cluster.assignments().await?, [handle.name()], "{fault:?}");
@@ -382,7 +389,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let mut first_master = cluster.master("m1").await?;
     assert_eq!(first_master.wait_for_event("m1 is elected", elected).await?, 1);
@@ -408,7 +415,7 @@ async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> Tes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deposed_master_cannot_assign_tasks() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
@@ -429,14 +436,16 @@ async fn deposed_master_cannot_assign_tasks() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let mut master = cluster.master("m1").await?;
     master.wait_for_event("m1 is elected", elected).await?;
     let mut worker = cluster.worker("w1").await?;
     worker.wait_for_event("w1 registers", registered).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = TaskClient::new().on(&client).root(&cluster.root);
-    for (round, fault) in [Fault::BeforeReply as fn(OpCode) -> Fault, Fault::BeforeRequest].into_iter().enumerate() {
+    for (round, fault) in
+        [ProxyFault::BeforeReply as fn(OpCode) -> ProxyFault, ProxyFault::BeforeRequest].into_iter().enumerate()
+    {
         // Lose one message in each phase: submit, assign, commit and collect.
         proxy.inject(fault(OpCode::Create2));
         master.proxy.inject(fault(OpCode::Multi));
@@ -469,10 +478,10 @@ async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
 /// stale, so it treated the task as unassigned and also gave it to a third worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     // With round robin, a second assignment would go to a different worker than the first.
-    let mut master = cluster.master_with("m1", RoundRobin::default()).await?;
+    let mut master = cluster.master_with("m1", RoundRobinStrategy::default()).await?;
     let mut first = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "6").await?;
     let task = first.wait_for_event("w1 starts the task", started).await?;
@@ -481,7 +490,7 @@ async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
         master.wait_for_event("the master sees the workers", joined).await?;
     }
     // The master must complete a `sync` before it rescans, and retry the `sync` if it fails.
-    master.proxy.inject_all([Fault::BeforeReply(OpCode::Multi), Fault::BeforeReply(OpCode::Sync)]);
+    master.proxy.inject_all([ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeReply(OpCode::Sync)]);
     first.crash(&cluster.service).await?;
     // The master has rescanned once it removes w1's assignment znode, and has acted on that scan once it reports the
     // next worker.
@@ -501,7 +510,7 @@ async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
 /// and reran it in a loop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker("w1").await?;
@@ -521,7 +530,7 @@ async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResu
 /// Regression test: a failure message too large for a znode was retried forever, so the worker's slot was never freed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_failure_message_is_truncated() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let failing = tasks.submit("long", "-2000000").await?;
@@ -534,7 +543,7 @@ async fn oversized_failure_message_is_truncated() -> TestResult {
 /// choosing that worker and stopped checking whether the other workers had finished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
     let (mut closed, open) = (cluster.worker("w1").await?, cluster.worker("w2").await?);
@@ -564,7 +573,7 @@ async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResul
 /// permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_and_workers_survive_session_expiry() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     assert_eq!(master.wait_for_event("m1 is elected", elected).await?, 1);
@@ -578,7 +587,7 @@ async fn masters_and_workers_survive_session_expiry() -> TestResult {
         .wait_for_event("w1 is unregistered", |event| matches!(event, WorkerEvent::Unregistered).then_some(()))
         .await?;
     worker.wait_for_event("w1 registers again", registered).await?;
-    // The task is still assigned to w1, which restarts it.
+    // The task is still assigned to worker w1, which restarts it.
     assert_eq!(worker.wait_for_event("w1 restarts the task", started).await?, task);
     cluster.allow_completions(2);
     assert_eq!(worker.wait_for_event("w1 commits", committed).await?, task);
@@ -595,7 +604,7 @@ async fn masters_and_workers_survive_session_expiry() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let mut worker = cluster.worker("w1").await?;
@@ -603,8 +612,8 @@ async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
     let handle = tasks.submit("square", "5").await?;
     let task = format!("tasks/{}", handle.name());
     cluster.set_permissions(&task, "cdwa").await?;
-    // Each attempt also reads the assignment. The backoff grows from 20 ms, so only a few attempts fit into a second,
-    // even on a slow machine.
+    // Each attempt reads both the task and its assignment. The backoff grows from 20 ms, so only a few attempts fit
+    // into a second, even on a slow machine.
     let before = worker.proxy.request_count(OpCode::GetData);
     let start = tokio::time::Instant::now();
     operator.create(&format!("{}/assign/w1/{}", cluster.root, handle.name()), "", CreateMode::Persistent).await?;
@@ -624,7 +633,7 @@ async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
 /// it had read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     cluster.allow_completions(1);
@@ -644,11 +653,11 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
 /// result and while deleting the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let handle = TaskClient::new().on(&client).root(&cluster.root).submit("square", "5").await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     cluster.allow_completions(1);
     let collecting = tokio::spawn(handle.clone().into_future());
     eventually("the task is deleted", || cluster.children("tasks"), Vec::is_empty).await?;
@@ -663,7 +672,7 @@ async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
 /// every worker that was waiting for its name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_directories_are_recreated() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     cluster.allow_completions(100);
     let tasks = cluster.tasks().await?;
     let masters = [cluster.master("m1").await?, cluster.master("m2").await?];
@@ -686,7 +695,7 @@ async fn deleted_directories_are_recreated() -> TestResult {
 /// Regression test: a single unreadable znode stopped every master.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn master_skips_unreadable_znodes() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     cluster.allow_completions(100);
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
@@ -725,7 +734,7 @@ async fn master_skips_unreadable_znodes() -> TestResult {
 /// checks the ACL before it checks for an existing znode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_needs_no_create_permission_for_existing_directories() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     cluster.allow_completions(100);
     let mut master = cluster.master("m1").await?;
     master.wait_for_event("m1 is elected", elected).await?;
@@ -739,7 +748,7 @@ async fn worker_needs_no_create_permission_for_existing_directories() -> TestRes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let unsupported = tasks.submit("unheard-of", "").await?;
@@ -762,7 +771,7 @@ async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_master_and_worker_leave_no_znode_or_watch() -> TestResult {
-    let cluster = Cluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let before = cluster.service.watches().await?;
     let mut master = cluster.master("m1").await?;
     master.wait_for_event("m1 is elected", elected).await?;

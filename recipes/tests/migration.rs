@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
     wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
@@ -16,7 +16,7 @@ const MAX_POLLS: usize = 120;
 const NO_STEPS: [&str; 0] = [];
 
 /// Returns a migration with two steps. The second step succeeds only once, and only after the first.
-fn two_step_migration(service: &Service, client: &Client) -> Migration {
+fn two_step_migration(service: &TestService, client: &Client) -> Migration {
     let (shelf, till) = (service.path("shelf"), service.path("shelf/till"));
     Migration::at(service.path("migrations"), "shop")
         .on(client)
@@ -25,12 +25,12 @@ fn two_step_migration(service: &Service, client: &Client) -> Migration {
 }
 
 /// Returns the two-step migration extended with a third step.
-fn three_step_migration(service: &Service, client: &Client) -> Migration {
+fn three_step_migration(service: &TestService, client: &Client) -> Migration {
     two_step_migration(service, client).step("3-no-till", |step| step.delete(service.path("shelf/till"), Version::Any))
 }
 
 /// Starts a service, creates the test's parent znode and connects a client.
-async fn setup() -> TestResult<(Service, Client)> {
+async fn setup() -> TestResult<(TestService, Client)> {
     let (service, client) = start_with_client().await?;
     service.create_znode(&service.path("place")).await?;
     Ok((service, client))
@@ -72,10 +72,10 @@ async fn steps_that_differ_from_the_applied_history_are_rejected() -> TestResult
     for outcome in [migration_error(changed.apply().await), migration_error(changed.status().await)] {
         assert_eq!(outcome, "shop: step 1-shelf has changed since it was applied");
     }
-    // An older program does not know the last applied step.
+    // Apply the migration of an older program version, which lacks the last applied step.
     let older = two_step_migration(&service, &client);
     assert_eq!(migration_error(older.apply().await), "shop: step 3-no-till was applied but is unknown to this program");
-    // A new step is inserted before steps that were already applied.
+    // Insert a new step before steps that were already applied.
     let till = service.path("shelf/till");
     let shelf = service.path("shelf");
     let amended = Migration::at(service.path("migrations"), "shop")
@@ -89,7 +89,7 @@ async fn steps_that_differ_from_the_applied_history_are_rejected() -> TestResult
         "shop: step 0-first is pending but a later step was already applied"
     );
     assert!(client.exists(&service.path("new")).await?.is_none());
-    // The same steps are reordered.
+    // Change the order of steps that were already applied.
     let swapped = Migration::at(service.path("migrations"), "shop")
         .on(&client)
         .step("2-till", |step| step.check(&shelf, 0).set_data(&till, "0 EUR", 0))
@@ -152,7 +152,7 @@ async fn concurrent_migrations_apply_each_step_once() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn step_is_applied_once_despite_a_lost_reply() -> TestResult {
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         let (service, other) = setup().await?;
         let (client, proxy) = service.client_with_proxy().await?;
         // Create the record directory first. Otherwise the first fault would hit a transaction that fails with `NoNode`
@@ -169,7 +169,7 @@ async fn step_is_applied_once_despite_a_lost_reply() -> TestResult {
     Ok(())
 }
 
-/// The lock's znode is deleted while a step is in flight. No step may be applied without the lock.
+/// The migration lock's znode is deleted while a step is in flight. No step may be applied without the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
     let (service, other) = setup().await?;
@@ -177,7 +177,7 @@ async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
     let migration = two_step_migration(&service, &client);
     service.create_znode(&service.path("migrations")).await?;
     service.create_znode(&service.path("migrations/shop")).await?;
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let applying = tokio::spawn(async move { migration.apply().await });
     wait_for_fault(&proxy).await?;
     let locks = service.path("migrations/shop-lock");

@@ -6,11 +6,11 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::subscriber::set_subscriber;
-use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::lock::Exclusive;
-use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Barrier, DoubleBarrier, Election, Lock, LossReason, RwLock, Semaphore};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -19,10 +19,10 @@ use tracing_core::span::Current;
 
 /// A `tracing` subscriber that records the metrics and spans emitted on this thread.
 #[derive(Clone, Default)]
-struct Recorder(Arc<Mutex<Recorded>>);
+struct RecordingSubscriber(Arc<Mutex<RecordedTelemetry>>);
 
 #[derive(Default)]
-struct Recorded {
+struct RecordedTelemetry {
     metrics: Vec<RecordedMetric>,
     spans: Vec<RecordedSpan>,
     /// The stack of entered spans, innermost last.
@@ -42,8 +42,8 @@ struct RecordedSpan {
     fields: BTreeMap<String, String>,
 }
 
-impl Recorder {
-    fn recorded(&self) -> MutexGuard<'_, Recorded> {
+impl RecordingSubscriber {
+    fn recorded(&self) -> MutexGuard<'_, RecordedTelemetry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -87,7 +87,7 @@ impl Visit for FieldVisitor<'_> {
     }
 }
 
-impl Subscriber for Recorder {
+impl Subscriber for RecordingSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.target().starts_with("menagerie_recipes")
     }
@@ -147,7 +147,7 @@ const ORPHANS: &str = "monotonic_counter.menagerie_recipes.orphans_removed";
 
 #[tokio::test]
 async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let _subscriber = set_subscriber(recorder.clone());
     let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
@@ -171,14 +171,14 @@ async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
 
 #[tokio::test]
 async fn metrics_are_labelled_with_the_recipe() -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let _subscriber = set_subscriber(recorder.clone());
     let (service, client) = start_with_client().await?;
     let path = |name| service.path(name);
     Lock::acquire(path("lock")).on(&client).await?.release().await?;
-    Exclusive::at(path("exclusive")).on(&client).acquire().await?.release().await?;
+    ExclusiveLock::at(path("exclusive")).on(&client).acquire().await?.release().await?;
     RwLock::read(path("table")).on(&client).await?.release().await?;
-    Semaphore::at(path("pool"), Permits::Fixed(2)).on(&client).acquire().await?.release().await?;
+    Semaphore::at(path("pool"), SemaphoreLimit::Fixed(2)).on(&client).acquire().await?.release().await?;
     Barrier::hold(path("barrier")).on(&client).await?.lift().await?;
     let leadership = Election::campaign(path("leader"), "host-7").on(&client).await?;
     client.delete(leadership.path(), Version::Any).await?;
@@ -195,7 +195,7 @@ async fn metrics_are_labelled_with_the_recipe() -> TestResult {
 
 #[tokio::test]
 async fn losses_are_counted_once_by_their_kind() -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let _subscriber = set_subscriber(recorder.clone());
     let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
@@ -208,13 +208,13 @@ async fn losses_are_counted_once_by_their_kind() -> TestResult {
 
 #[tokio::test]
 async fn removed_orphan_znode_is_counted() -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let _subscriber = set_subscriber(recorder.clone());
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
     service.create_znode(&path).await?;
     // Drop the acquisition after the server has applied its create but before the reply arrives.
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Create2));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
     let fault_fired = eventually("the create is sent", async || Ok(proxy.is_armed()), |armed| !armed);
     tokio::select! {
         _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
@@ -234,7 +234,7 @@ async fn all_queueing_recipes_record_their_position_in_spans() -> TestResult {
     let lock = RwLock::at(&table).on(&client);
     let writer = lock.write().await?;
     assert_span_has_queue_position(&service, "rw_lock.acquire", &table, lock.read()).await?;
-    let permits = Semaphore::at(&pool, Permits::Fixed(1)).on(&client);
+    let permits = Semaphore::at(&pool, SemaphoreLimit::Fixed(1)).on(&client);
     let permit = permits.acquire().await?;
     let first = permits.acquire().enqueue().await?;
     assert_span_has_queue_position(&service, "semaphore.acquire", &format!("{pool}/locks"), permits.acquire()).await?;
@@ -256,12 +256,12 @@ async fn all_queueing_recipes_record_their_position_in_spans() -> TestResult {
 /// Queues `acquisition` behind the only contender in `directory`, and checks the span's fields against the znodes
 /// there.
 async fn assert_span_has_queue_position(
-    service: &Service,
+    service: &TestService,
     span: &str,
     directory: &str,
     acquisition: impl IntoFuture,
 ) -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let _subscriber = set_subscriber(recorder.clone());
     let waits = async || Ok(recorder.span("lock.wait").is_ok());
     // Keep the future alive until the end, because dropping it leaves the queue.
@@ -285,7 +285,7 @@ async fn assert_span_has_queue_position(
 
 #[tokio::test]
 async fn lock_spans_record_position_and_token() -> TestResult {
-    let recorder = Recorder::default();
+    let recorder = RecordingSubscriber::default();
     let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let first = Lock::acquire(&path).on(&client).await?;

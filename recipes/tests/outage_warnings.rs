@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, UnavailableReason};
 use menagerie_core::embedded::Server;
-use menagerie_recipes::{Election, Error, Lock, Parents, Queue, ensure_session};
+use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue, ensure_session};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
-use crate::support::{SHORT_SESSION_TIMEOUT, Service, TestResult, eventually, expire_and_wait};
+use crate::support::{SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait};
 
 async fn start(port: u16) -> TestResult<Server> {
     Ok(Server::builder().port(port).tick_time(SHORT_SESSION_TIMEOUT / 2).start().await?)
@@ -58,7 +58,7 @@ async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
         let parts = [
             "cannot connect to any server",
             "connection refused",
-            "waiting=\"election /leader, lock /lock, queue /jobs\"",
+            "waiting_for=\"election /leader, lock /lock, queue /jobs\"",
         ];
         wait_for_log_line(&lines, &parts).await
     };
@@ -93,7 +93,7 @@ async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
     let next = Lock::acquire("/lock").on(&client);
     tokio::select! {
         _ = next.into_future() => return Err("acquired a lock in a rejected session".into()),
-        logged = wait_for_log_line(&lines, &["is behind this client", "waiting=\"lock /lock\""]) => logged?,
+        logged = wait_for_log_line(&lines, &["is behind this client", "waiting_for=\"lock /lock\""]) => logged?,
     }
     let other = client.reopen().await?;
     Lock::acquire("/lock").on(&other).await?.release().await?;
@@ -106,7 +106,7 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
     let client = connect(&format!("{}/app", server.connect_string())).await?;
-    let refused = Lock::acquire("/lock").on(&client).parents(Parents::Require).await;
+    let refused = Lock::acquire("/lock").on(&client).parents(ParentPolicy::Require).await;
     let error = refused.err().ok_or("acquired a lock under a missing chroot")?.to_string();
     assert!(error.ends_with("NONODE: the chroot /app does not exist"), "{error}");
     wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;
@@ -124,7 +124,7 @@ async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
     let server = start(0).await?;
     let hosts = server.connect_string();
     let client = connect(&hosts).await?;
-    expire_and_wait(&Service::external(&hosts), &client).await?;
+    expire_and_wait(&TestService::external(&hosts), &client).await?;
     server.stop().await;
     let parts = ["session=0x0", "cannot connect to any server", "connection refused"];
     tokio::select! {

@@ -3,25 +3,26 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{Fault, PreloadedZnode, TestResult, soon, wait_for_fault};
+use crate::support::{PreloadedZnode, ProxyFault, TestResult, soon, wait_for_fault};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
-use menagerie_recipes::queue::{Layout, Queue};
-use menagerie_recipes::topic::{Start, Topic};
-use menagerie_recipes::{Counter, Error, Lock, RwLock, Sequence, Shared, Txn};
+use menagerie_recipes::queue::{Queue, QueueLayout};
+use menagerie_recipes::topic::{StartPosition, Topic};
+use menagerie_recipes::{Counter, Error, Lock, RwLock, Sequence, SharedValue, TxnRunner};
 
-/// Data versions just before each boundary: the overflow to negative numbers, and the wrap to -1, which means "any
+/// Data versions just before two boundaries: the overflow to negative numbers, and the wrap to -1, which means "any
 /// version" in a request.
 const BOUNDARY_VERSIONS: [i32; 2] = [i32::MAX - 1, -3];
 
-/// A child count that leaves one more unique sequence number. After that, every sequential child gets 2147483647, as in
-/// ZooKeeper.
+/// A count of created children that leaves one more unique sequence number. After that, every sequential child gets
+/// 2147483647, as in ZooKeeper.
 const CREATES_BEFORE_OVERFLOW: i32 = i32::MAX - 1;
 
-/// Regression test: 40 concurrent additions summed to 33.
+/// Regression test: when a counter's data version passed -1, which means "any version", 40 concurrent additions summed
+/// to 33.
 #[tokio::test]
 async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
     for version in BOUNDARY_VERSIONS {
@@ -71,7 +72,7 @@ async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> Test
             .await?;
     let client = preloaded.service.client().await?;
     let has_changed = AtomicBool::new(false);
-    let transactions = Txn::new().on(&client);
+    let transactions = TxnRunner::new().on(&client);
     let price = transactions.run(async |t| {
         let rate = t.get::<i64>("/rate").await?.unwrap_or(0);
         if !has_changed.swap(true, Ordering::Relaxed) {
@@ -88,7 +89,7 @@ async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> Test
 async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
     let preloaded = PreloadedZnode::start([PreloadedZnode::znode("/value", "1", -1)]).await?;
     let client = preloaded.service.client().await?;
-    let value = Shared::open("/value", 0).on(&client).await?;
+    let value = SharedValue::open("/value", 0).on(&client).await?;
     let seen = value.get().await?.revision;
     assert!(value.set_if(seen, &2).await?.is_some());
     assert_eq!(value.set_if(seen, &3).await?, None);
@@ -96,7 +97,8 @@ async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
     Ok(())
 }
 
-/// Regression test: all contenders got the same sequence number and were ordered by GUID, so two clients held the lock.
+/// Regression test: after the sequence counter overflowed, all contenders got the same sequence number and were ordered
+/// by GUID, so two clients held the lock.
 #[tokio::test]
 async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() -> TestResult {
     let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
@@ -158,13 +160,13 @@ async fn names_are_unique_and_increasing_after_sequence_overflow() -> TestResult
     Ok(())
 }
 
-/// Regression test: `put` failed while an existing item had the last sequence number.
+/// Regression test: a queue's `put` failed while an existing item had the highest possible sequence number.
 #[tokio::test]
 async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
     let layouts = [
-        (Layout::Curator, "/curator", "/curator"),
-        (Layout::Kazoo, "/kazoo", "/kazoo/entries"),
-        (Layout::Native, "/native", "/native/items"),
+        (QueueLayout::Curator, "/curator", "/curator"),
+        (QueueLayout::Kazoo, "/kazoo", "/kazoo/entries"),
+        (QueueLayout::Native, "/native", "/native/items"),
     ];
     let znodes = ["/kazoo", "/native"].map(|path| PreloadedZnode::znode(path, "", 0)).into_iter();
     let preloaded = PreloadedZnode::start(
@@ -200,14 +202,19 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
     .await?;
     let client = preloaded.service.client().await?;
     let topic = Topic::<u32>::at("/news").on(&client);
-    let mut news = topic.subscribe(Start::Beginning).await?;
+    let mut news = topic.subscribe(StartPosition::Beginning).await?;
     for number in 0..6 {
         topic.publish(&number).await?;
         let message = soon("a message arrives", news.try_next()).await??.ok_or("no message")?;
         assert_eq!((message.payload, message.missed), (number, 0));
     }
-    let all: Vec<_> =
-        topic.subscribe(Start::Beginning).await?.take(6).map_ok(|message| message.payload).try_collect().await?;
+    let all: Vec<_> = topic
+        .subscribe(StartPosition::Beginning)
+        .await?
+        .take(6)
+        .map_ok(|message| message.payload)
+        .try_collect()
+        .await?;
     assert_eq!(all, [0, 1, 2, 3, 4, 5]);
     Ok(())
 }
@@ -226,7 +233,7 @@ async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestRe
     client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     topic.publish(&1).await?;
-    let mut news = topic.subscribe(Start::Beginning).await?;
+    let mut news = topic.subscribe(StartPosition::Beginning).await?;
     assert_eq!(soon("the message is read", news.try_next()).await??.map(|message| message.payload), Some(1));
     Ok(())
 }
@@ -241,7 +248,7 @@ async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestRes
     ])
     .await?;
     let reader = Topic::<(u32, u32)>::at("/news").on(&preloaded.service.client().await?);
-    let news = reader.subscribe(Start::Beginning).await?.take(60).map_ok(|message| message.payload);
+    let news = reader.subscribe(StartPosition::Beginning).await?.take(60).map_ok(|message| message.payload);
     let publish = async |publisher| {
         let topic = Topic::at("/news").on(&preloaded.service.client().await?);
         for number in 0..15 {
@@ -265,7 +272,7 @@ async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestRes
 async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> TestResult {
     let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", i32::MAX)]).await?;
     let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let tasks = TaskClient::new().on(&client);
     let foreign_task = async {
         wait_for_fault(&proxy).await?;

@@ -6,13 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    Clock, Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, lock_ignoring_poison, poll_times, soon,
-    start_with_client, start_with_proxy,
+    PausedClockGuard, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, lock_ignoring_poison,
+    poll_times, soon, start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::partition::{Assignment, Join, Share, Shares};
+use menagerie_recipes::partition::{
+    PartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
+};
 use menagerie_recipes::{Error, FencingToken, LossReason, Partition};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -21,20 +23,20 @@ fn items(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("shard-{number:02}")).collect()
 }
 
-/// Returns a join request for a member that rebalances without delay and has no release deadline.
-fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> Join {
+/// Returns a builder that joins a `Partition` of `count` items, with no rebalance delay and no release deadline.
+fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> PartitionJoinBuilder {
     Partition::join(path, id, items(count)).on(client).rebalance_delay(Duration::ZERO).release_within(None)
 }
 
 type HeldItems = BTreeMap<String, FencingToken>;
 
 /// A partition member whose work holds each item until it is recalled.
-struct Worker {
+struct PartitionWorker {
     /// The items that the work currently holds.
     holding: Arc<Mutex<HeldItems>>,
     /// Every item that the work has held, in order.
     history: Arc<Mutex<Vec<(String, FencingToken)>>>,
-    assignment: watch::Receiver<Assignment>,
+    assignment: watch::Receiver<PartitionAssignment>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), Error>>,
 }
@@ -48,13 +50,13 @@ impl Drop for HeldItemGuard {
     }
 }
 
-impl Worker {
-    fn start(mut shares: Shares) -> Self {
+impl PartitionWorker {
+    fn start(mut shares: PartitionShareStream) -> Self {
         let (holding, history) = (Arc::<Mutex<HeldItems>>::default(), Arc::<Mutex<Vec<_>>>::default());
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (now, ever) = (Arc::clone(&holding), Arc::clone(&history));
         let task = tokio::spawn(async move {
-            let work = |share: Share| {
+            let work = |share: PartitionShareGuard| {
                 let (item, token) = (share.item().to_owned(), share.token());
                 assert!(
                     lock_ignoring_poison(&now).insert(item.clone(), token).is_none(),
@@ -73,7 +75,7 @@ impl Worker {
             }
             shares.leave().await
         });
-        Worker { holding, history, assignment, stop, task }
+        PartitionWorker { holding, history, assignment, stop, task }
     }
 
     fn holding(&self) -> HeldItems {
@@ -87,7 +89,7 @@ impl Worker {
 }
 
 /// Waits until each of the `count` items is held by exactly one of the workers.
-async fn wait_until_stable(workers: &[&Worker], count: usize) -> TestResult<Vec<HeldItems>> {
+async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestResult<Vec<HeldItems>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
     let is_complete = |held: &Vec<HeldItems>| {
         let mut all: Vec<_> = held.iter().flat_map(|holding| holding.keys().cloned()).collect();
@@ -98,24 +100,24 @@ async fn wait_until_stable(workers: &[&Worker], count: usize) -> TestResult<Vec<
 }
 
 /// Like [`wait_until_stable`], but first waits until each worker holds the number of items given in `parts`.
-async fn wait_for_distribution(workers: &[&Worker], parts: &[usize]) -> TestResult<Vec<HeldItems>> {
+async fn wait_for_distribution(workers: &[&PartitionWorker], parts: &[usize]) -> TestResult<Vec<HeldItems>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
     let is_right = |held: &Vec<HeldItems>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
     eventually("each member holds the expected number of items", held, is_right).await?;
     wait_until_stable(workers, parts.iter().sum()).await
 }
 
-async fn next(shares: &mut Shares) -> TestResult<Share> {
+async fn next(shares: &mut PartitionShareStream) -> TestResult<PartitionShareGuard> {
     Ok(soon("a share arrives", shares.next()).await?.ok_or("ended")??)
 }
 
 #[tokio::test]
 async fn items_are_distributed_evenly_with_one_holder_each() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("shards");
     let mut workers = Vec::new();
     for id in ["a", "b", "c"] {
-        workers.push(Worker::start(join_immediately(&service.client().await?, &path, id, 12).await?));
+        workers.push(PartitionWorker::start(join_immediately(&service.client().await?, &path, id, 12).await?));
     }
     let all: Vec<_> = workers.iter().collect();
     let held = wait_for_distribution(&all, &[4, 4, 4]).await?;
@@ -145,10 +147,10 @@ async fn membership_change_moves_few_items() -> TestResult {
     const COUNT: usize = 24;
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
-    let a = Worker::start(join_immediately(&client, &path, "a", COUNT).await?);
-    let b = Worker::start(join_immediately(&client, &path, "b", COUNT).await?);
+    let a = PartitionWorker::start(join_immediately(&client, &path, "a", COUNT).await?);
+    let b = PartitionWorker::start(join_immediately(&client, &path, "b", COUNT).await?);
     let before = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
-    let c = Worker::start(join_immediately(&client, &path, "c", COUNT).await?);
+    let c = PartitionWorker::start(join_immediately(&client, &path, "c", COUNT).await?);
     let with_c = wait_for_distribution(&[&a, &b, &c], &[8, 8, 8]).await?;
     c.leave().await?;
     let after = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
@@ -173,7 +175,8 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
     let path = service.path("shards");
     let join =
         async |id: &str| join_immediately(&client, &path, id, 6).rebalance_delay(Duration::from_millis(300)).await;
-    // A watch event precedes the reply that shows its change, so the client has received all events after this wait.
+    // A watch event precedes the reply that shows its change, so the client has received all membership events when
+    // `wait_for_members` returns.
     let directory = format!("{path}/members");
     let wait_for_members = async |expected: &str| -> TestResult {
         loop {
@@ -184,7 +187,7 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
             }
         }
     };
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     let mut members = vec![join("a").await?, join("b").await?, join("c").await?];
     wait_for_members("abc").await?;
     drop(clock);
@@ -194,7 +197,7 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
         ["a", "b", "c"]
     );
 
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     for id in ["d", "e", "f"] {
         members.push(join(id).await?);
     }
@@ -205,7 +208,7 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
         soon("the second rebalance runs", assignment.wait_for(|assignment| assignment.round > 1)).await??.clone();
     assert_eq!((second.round, second.members.concat().as_str()), (2, "acdef"), "four changes must cause one rebalance");
 
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     members.remove(1).leave().await?;
     let back = join("c").await?;
     wait_for_members("acdef").await?;
@@ -223,9 +226,9 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
 async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = Worker::start(join_immediately(&client, &path, "a", 9).await?);
-    let b = Worker::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
-    let c = Worker::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
+    let a = PartitionWorker::start(join_immediately(&client, &path, "a", 9).await?);
+    let b = PartitionWorker::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
+    let c = PartitionWorker::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
     let before = wait_for_distribution(&[&a, &b, &c], &[3, 3, 3]).await?;
 
     proxy.partition().await;
@@ -246,7 +249,7 @@ async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestR
 async fn reconnected_member_keeps_its_tokens() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = Worker::start(join_immediately(&client, &path, "a", 3).await?);
+    let a = PartitionWorker::start(join_immediately(&client, &path, "a", 3).await?);
     let before = wait_for_distribution(&[&a], &[3]).await?.remove(0);
     for _ in 0..3 {
         proxy.partition().await;
@@ -264,38 +267,38 @@ async fn slow_release_delays_only_its_own_item() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
     let mut slow = join_immediately(&client, &path, "slow", 4).await?;
-    let mut out = BTreeMap::new();
+    let mut held_shares = BTreeMap::new();
     for _ in 0..4 {
         let share = next(&mut slow).await?;
-        out.insert(share.item().to_owned(), share);
+        held_shares.insert(share.item().to_owned(), share);
     }
-    let other = Worker::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 4).await?);
     let mut assignment = slow.assignment();
     let own = soon("both members are seen", assignment.wait_for(|assignment| assignment.members.len() == 2))
         .await??
         .items
         .clone();
-    let mut recalled: Vec<_> = out.keys().filter(|item| !own.contains(*item)).cloned().collect();
+    let mut recalled: Vec<_> = held_shares.keys().filter(|item| !own.contains(*item)).cloned().collect();
     assert_eq!((own.len(), recalled.len()), (2, 2));
     let (first, second) = (recalled.remove(0), recalled.remove(0));
-    soon("the share is recalled", out[&second].recalled()).await?;
-    assert!(own.iter().all(|item| !out[item].is_recalled()));
+    soon("the share is recalled", held_shares[&second].recalled()).await?;
+    assert!(own.iter().all(|item| !held_shares[item].is_recalled()));
 
-    out.remove(&first).ok_or("the share is missing")?.release().await?;
+    held_shares.remove(&first).ok_or("the share is missing")?.release().await?;
     eventually(
         "the other member gets the released item",
         async || Ok(other.holding()),
         |held| held.contains_key(&first),
     )
     .await?;
-    let kept = &out[&second];
+    let kept = &held_shares[&second];
     assert!(kept.is_valid() && !other.holding().contains_key(&second));
     let token = kept.token();
-    drop(out.remove(&second));
+    drop(held_shares.remove(&second));
     let held = async || Ok(other.holding().get(&second).copied());
     let next = eventually("the other member gets the second item", held, Option::is_some).await?;
     assert!(next > Some(token));
-    assert!(own.iter().all(|item| out[item].is_valid()));
+    assert!(own.iter().all(|item| held_shares[item].is_valid()));
     Ok(())
 }
 
@@ -308,7 +311,7 @@ async fn share_is_revoked_after_the_release_deadline() -> TestResult {
     slow.set_items(["another"])?;
     assert_eq!(soon("the share is revoked", share.lost()).await?, LossReason::Revoked);
     assert!(share.is_recalled() && !share.is_valid());
-    let other = Worker::start(join_immediately(&client, &path, "other", 1).await?);
+    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 1).await?);
     slow.leave().await?;
     wait_for_distribution(&[&other], &[1]).await?;
     let late = share.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
@@ -331,7 +334,7 @@ async fn undelivered_share_is_released_immediately_on_recall() -> TestResult {
         Ok(queues)
     };
     eventually("all items are held", held, |queues| *queues == [1; 4]).await?;
-    let other = Worker::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 4).await?);
     eventually("the other member holds two items", async || Ok(other.holding()), |held| held.len() == 2).await?;
     drop(idle);
     wait_for_distribution(&[&other], &[4]).await?;
@@ -375,7 +378,7 @@ async fn assignment_follows_weights_and_item_changes() -> TestResult {
         shares.set_items(items(4))?;
     }
     expect([1, 3, 0]).await?;
-    let (small, big) = (Worker::start(small), Worker::start(big));
+    let (small, big) = (PartitionWorker::start(small), PartitionWorker::start(big));
     wait_for_distribution(&[&small, &big], &[1, 3]).await?;
     Ok(())
 }
@@ -417,9 +420,9 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
     };
     let ops = [OpCode::Create2, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::Delete];
     let faults = ops
-        .map(|op| Some(Fault::BeforeReply(op)))
+        .map(|op| Some(ProxyFault::BeforeReply(op)))
         .into_iter()
-        .chain([None, Some(Fault::BeforeRequest(OpCode::Create2))]);
+        .chain([None, Some(ProxyFault::BeforeRequest(OpCode::Create2))]);
     for fault in faults {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
@@ -461,7 +464,7 @@ async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestRe
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
     let kazoo = menagerie_recipes::Lock::acquire(format!("{path}/items/{}", items(2)[1])).on(&client);
-    let kazoo = kazoo.naming(menagerie_recipes::Naming::Kazoo).await?;
+    let kazoo = kazoo.naming(menagerie_recipes::LockNaming::Kazoo).await?;
     let mut shares = join_immediately(&client, &path, "a", 2).await?;
     let error = loop {
         match soon("the stream yields", shares.next()).await?.ok_or("ended without an error")? {

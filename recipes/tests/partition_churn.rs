@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{Proxy, Service, TestResult, eventually, lock_ignoring_poison, soon};
+use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon};
 use menagerie_core::client::{Client, State, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partition;
-use menagerie_recipes::partition::{Assignment, Share};
+use menagerie_recipes::partition::{PartitionAssignment, PartitionShareGuard};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -21,9 +21,9 @@ const ROUNDS: usize = 16;
 /// The number of writes that a member makes after its item is recalled.
 const WRITES_AFTER_RECALL: usize = 3;
 
-/// State that all members share so that the test can detect violations.
+/// A record of the members' work and fenced writes, which the test checks for violations of exclusive ownership.
 #[derive(Default)]
-struct Oracle {
+struct OwnershipOracle {
     /// The number of members currently working on each item.
     active: Mutex<BTreeMap<String, usize>>,
     max_active: AtomicUsize,
@@ -34,10 +34,10 @@ struct Oracle {
     stale: Mutex<Vec<String>>,
 }
 
-impl Oracle {
+impl OwnershipOracle {
     /// Attempts a fenced write of the share's token. If the server accepts it, checks that the overwritten token was
     /// not newer.
-    async fn write(&self, share: &Share, member: &'static str, record: &str) {
+    async fn write(&self, share: &PartitionShareGuard, member: &'static str, record: &str) {
         let own = share.token().number();
         let Ok((before, stat)) = share.client().get_data(record).await else { return };
         let write = share.fenced().set_data(record, own.to_string(), Version::Is(stat.version));
@@ -53,10 +53,10 @@ impl Oracle {
     }
 }
 
-struct ActiveWorkGuard(Arc<Oracle>, String);
+struct ActiveWorkGuard(Arc<OwnershipOracle>, String);
 
 impl ActiveWorkGuard {
-    fn enter(oracle: &Arc<Oracle>, item: &str) -> Self {
+    fn enter(oracle: &Arc<OwnershipOracle>, item: &str) -> Self {
         let mut active = lock_ignoring_poison(&oracle.active);
         let count = active.entry(item.to_owned()).or_default();
         *count += 1;
@@ -73,7 +73,7 @@ impl Drop for ActiveWorkGuard {
 
 /// Repeatedly writes the share's token to `record` until the item is recalled, and then `WRITES_AFTER_RECALL` more
 /// times.
-async fn work(share: Share, member: &'static str, record: String, oracle: Arc<Oracle>) {
+async fn work(share: PartitionShareGuard, member: &'static str, record: String, oracle: Arc<OwnershipOracle>) {
     let _active = ActiveWorkGuard::enter(&oracle, share.item());
     let mut to_finish = WRITES_AFTER_RECALL;
     while to_finish > 0 {
@@ -85,17 +85,17 @@ async fn work(share: Share, member: &'static str, record: String, oracle: Arc<Or
     }
 }
 
-struct Member {
+struct ChurnMember {
     name: &'static str,
     client: Client,
-    proxy: Proxy,
-    assignment: watch::Receiver<Assignment>,
+    proxy: FaultProxy,
+    assignment: watch::Receiver<PartitionAssignment>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<TestResult>,
 }
 
-impl Member {
-    async fn start(service: &Service, name: &'static str, oracle: &Arc<Oracle>) -> TestResult<Self> {
+impl ChurnMember {
+    async fn start(service: &TestService, name: &'static str, oracle: &Arc<OwnershipOracle>) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
         let partition = Partition::at(service.path("shards")).on(&client);
         let joining = partition.join(name, ITEMS).rebalance_delay(Duration::from_millis(5)).release_within(None);
@@ -103,7 +103,7 @@ impl Member {
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (oracle, records) = (Arc::clone(oracle), service.path("records"));
         let task = tokio::spawn(async move {
-            let working = |share: Share| {
+            let working = |share: PartitionShareGuard| {
                 let record = format!("{records}/{}", share.item());
                 work(share, name, record, Arc::clone(&oracle))
             };
@@ -113,67 +113,67 @@ impl Member {
             }
             Ok(shares.leave().await?)
         });
-        Ok(Member { name, client, proxy, assignment, stop, task })
+        Ok(ChurnMember { name, client, proxy, assignment, stop, task })
     }
 }
 
 /// The disruption applied to one member in a round.
 #[derive(Debug, Clone, Copy)]
-enum Disruption {
+enum MemberFault {
     Leave,
     /// The member's task is aborted, and a new member joins with the same name.
     Abort,
     /// The member's connection breaks once.
     Disconnect,
-    /// The member is partitioned while another member leaves.
+    /// The member is cut off from the server while another member leaves.
     Partition,
-    /// The member is partitioned until its session expires.
+    /// The member is cut off from the server until its session expires.
     Expire,
 }
 
 struct ChurnHarness {
-    service: Service,
-    oracle: Arc<Oracle>,
-    members: Vec<Member>,
+    service: TestService,
+    oracle: Arc<OwnershipOracle>,
+    members: Vec<ChurnMember>,
     /// The proxies of stopped members, kept alive so that their cleanup requests still reach the server.
-    proxies: Vec<Proxy>,
+    proxies: Vec<FaultProxy>,
 }
 
 impl ChurnHarness {
     async fn join(&mut self, name: &'static str) -> TestResult {
-        self.members.push(Member::start(&self.service, name, &self.oracle).await?);
+        self.members.push(ChurnMember::start(&self.service, name, &self.oracle).await?);
         Ok(())
     }
 
     async fn leave(&mut self, index: usize) -> TestResult<&'static str> {
-        let gone = self.members.remove(index);
-        gone.stop.send(()).map_err(|()| "the member has stopped")?;
-        soon("the member leaves", gone.task).await???;
-        self.proxies.push(gone.proxy);
-        Ok(gone.name)
+        let member = self.members.remove(index);
+        member.stop.send(()).map_err(|()| "the member has stopped")?;
+        soon("the member leaves", member.task).await???;
+        self.proxies.push(member.proxy);
+        Ok(member.name)
     }
 
-    async fn disrupt(&mut self, event: Disruption, index: usize) -> TestResult {
-        match event {
-            Disruption::Leave => {
+    async fn disrupt(&mut self, fault: MemberFault, index: usize) -> TestResult {
+        match fault {
+            MemberFault::Leave => {
                 let name = self.leave(index).await?;
                 self.join(name).await?;
             }
-            Disruption::Abort => {
-                let gone = self.members.remove(index);
-                gone.task.abort();
-                self.join(gone.name).await?;
-                self.proxies.push(gone.proxy);
+            MemberFault::Abort => {
+                let member = self.members.remove(index);
+                member.task.abort();
+                self.join(member.name).await?;
+                self.proxies.push(member.proxy);
             }
-            Disruption::Disconnect => self.members[index].proxy.cut(),
-            Disruption::Partition => {
+            MemberFault::Disconnect => self.members[index].proxy.cut(),
+            MemberFault::Partition => {
                 self.members[index].proxy.partition().await;
                 let name = self.leave((index + 1) % MEMBERS.len()).await?;
                 self.members.iter().for_each(|member| member.proxy.heal());
                 self.join(name).await?;
             }
-            Disruption::Expire => {
-                let Member { client, proxy, .. } = &self.members[index];
+            MemberFault::Expire => {
+                let ChurnMember { client, proxy, .. } = &self.members[index];
                 proxy.partition().await;
                 // `client` refers only to the member's first session, so later sessions cannot be expired here.
                 if !client.state().is_final() {
@@ -204,9 +204,9 @@ impl ChurnHarness {
     }
 }
 
-async fn churn(events: &[Disruption]) -> TestResult<Arc<Oracle>> {
-    let service = Service::start().await?;
-    let oracle = Arc::new(Oracle::default());
+async fn churn(faults: &[MemberFault]) -> TestResult<Arc<OwnershipOracle>> {
+    let service = TestService::start().await?;
+    let oracle = Arc::new(OwnershipOracle::default());
     let client = service.client().await?;
     let records = service.path("records");
     for directory in [path::parent(&records), &records] {
@@ -220,10 +220,10 @@ async fn churn(events: &[Disruption]) -> TestResult<Arc<Oracle>> {
         churn.join(name).await?;
     }
     for round in 0..ROUNDS {
-        let event = events[round % events.len()];
-        let index = (round * 7 + round / events.len()) % MEMBERS.len();
+        let fault = faults[round % faults.len()];
+        let index = (round * 7 + round / faults.len()) % MEMBERS.len();
         let before = churn.oracle.writes.load(Ordering::SeqCst);
-        churn.disrupt(event, index).await.map_err(|error| format!("{round}, {event:?}: {error}"))?;
+        churn.disrupt(fault, index).await.map_err(|error| format!("{round}, {fault:?}: {error}"))?;
         let writes = async || Ok(churn.oracle.writes.load(Ordering::SeqCst));
         eventually("the members make progress", writes, |writes| *writes > before + ITEMS.len()).await?;
     }
@@ -243,14 +243,15 @@ async fn churn(events: &[Disruption]) -> TestResult<Arc<Oracle>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> TestResult {
-    let oracle = churn(&[Disruption::Leave, Disruption::Disconnect, Disruption::Abort, Disruption::Partition]).await?;
+    let oracle =
+        churn(&[MemberFault::Leave, MemberFault::Disconnect, MemberFault::Abort, MemberFault::Partition]).await?;
     assert_eq!(oracle.max_active.load(Ordering::SeqCst), 1, "work must not overlap unless a session expires");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_prevents_stale_writes_under_session_expiry() -> TestResult {
-    churn(&[Disruption::Expire, Disruption::Leave, Disruption::Partition, Disruption::Expire, Disruption::Abort])
+    churn(&[MemberFault::Expire, MemberFault::Leave, MemberFault::Partition, MemberFault::Expire, MemberFault::Abort])
         .await?;
     Ok(())
 }

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, eventually, poll_times, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault, wait_for_requests,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
+    start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::{Codec, CodecError, Text};
-use menagerie_recipes::queue::{DeadLetterReason, Delivery, Layout, Queue};
-use menagerie_recipes::testing::Clock;
+use menagerie_recipes::queue::{DeadLetterReason, Delivery, Queue, QueueLayout};
+use menagerie_recipes::testing::PausedClockGuard;
 use menagerie_recipes::{Error, LossPolicy};
 
-pub(crate) fn queue(client: &Client, path: &str, layout: Layout) -> Queue<String> {
+pub(crate) fn queue(client: &Client, path: &str, layout: QueueLayout) -> Queue<String> {
     Queue::with_codec(Text, path).on(client).layout(layout)
 }
 
@@ -32,9 +32,14 @@ pub(crate) async fn take(queue: &Queue<String>) -> TestResult<Delivery<String>> 
     Ok(soon("an item is delivered", queue.take()).await??)
 }
 
-/// Waits until `client` has sent `count` more `GetChildren2` requests than `before` and the resulting watches are set.
-/// It counts requests at the proxy because `Service::watches` does not count child watches on an external service.
-pub(crate) async fn wait_for_child_watches(proxy: &Proxy, client: &Client, before: usize, count: usize) -> TestResult {
+/// Waits until `client` has sent `before + count` `GetChildren2` requests in total and the resulting watches are set.
+/// It counts requests at the proxy because `TestService::watches` does not count child watches on an external service.
+pub(crate) async fn wait_for_child_watches(
+    proxy: &FaultProxy,
+    client: &Client,
+    before: usize,
+    count: usize,
+) -> TestResult {
     wait_for_requests(proxy, OpCode::GetChildren2, before + count).await?;
     // Replies arrive in request order, so the watches are set once this request returns.
     client.exists("/").await?;
@@ -60,7 +65,7 @@ pub(crate) async fn drain_synced(client: &Client, queue: &Queue<String>) -> Test
 #[tokio::test]
 async fn items_are_delivered_in_fifo_order_in_every_layout() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for &layout in Layout::ALL {
+    for &layout in QueueLayout::ALL {
         let path = service.path(&format!("{layout:?}"));
         let queue = queue(&client, &path, layout);
         assert!(queue.is_empty().await? && queue.try_take().await?.is_none());
@@ -87,22 +92,22 @@ async fn items_are_delivered_in_fifo_order_in_every_layout() -> TestResult {
 #[tokio::test]
 async fn layout_mismatch_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for &theirs in Layout::ALL {
-        let path = service.path(&format!("{theirs:?}"));
-        put(&queue(&client, &path, theirs), &["work"]).await?;
-        for &ours in Layout::ALL.iter().filter(|ours| **ours != theirs) {
+    for &actual in QueueLayout::ALL {
+        let path = service.path(&format!("{actual:?}"));
+        put(&queue(&client, &path, actual), &["work"]).await?;
+        for &wrong in QueueLayout::ALL.iter().filter(|wrong| **wrong != actual) {
             // `CuratorId` cannot detect `CuratorDelay` names, because a timestamp is a valid id.
-            if (ours, theirs) == (Layout::CuratorId, Layout::CuratorDelay) {
+            if (wrong, actual) == (QueueLayout::CuratorId, QueueLayout::CuratorDelay) {
                 continue;
             }
-            let refused = soon("`take` fails", queue(&client, &path, ours).take()).await?;
-            assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{ours:?} at {theirs:?}: {refused:?}");
-            if [Layout::Kazoo, Layout::Native].contains(&ours) {
-                let refused = queue(&client, &path, ours).put(&"astray".to_owned()).await;
-                assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{ours:?} at {theirs:?}: {refused:?}");
+            let refused = soon("`take` fails", queue(&client, &path, wrong).take()).await?;
+            assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{wrong:?} at {actual:?}: {refused:?}");
+            if [QueueLayout::Kazoo, QueueLayout::Native].contains(&wrong) {
+                let refused = queue(&client, &path, wrong).put(&"astray".to_owned()).await;
+                assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{wrong:?} at {actual:?}: {refused:?}");
             }
         }
-        assert_eq!(drain(&queue(&client, &path, theirs)).await?, ["work"]);
+        assert_eq!(drain(&queue(&client, &path, actual)).await?, ["work"]);
     }
     Ok(())
 }
@@ -111,7 +116,7 @@ async fn layout_mismatch_is_rejected() -> TestResult {
 async fn znode_names_and_encoding_match_curator() -> TestResult {
     let (service, client) = start_with_client().await?;
     let (path, locks) = (service.path("queue"), service.path("elsewhere"));
-    let queue = queue(&client, &path, Layout::Curator).locks(&locks).consumer("host-7");
+    let queue = queue(&client, &path, QueueLayout::Curator).locks(&locks).consumer("host-7");
     put(&queue, &["ab"]).await?;
     assert_eq!(service.children(&path).await?, ["queue-0000000000"]);
     let (data, _) = client.get_data(&format!("{path}/queue-0000000000")).await?;
@@ -136,10 +141,10 @@ async fn znode_names_and_encoding_match_curator() -> TestResult {
 /// znode.
 #[tokio::test]
 async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("queue");
-    let queue = queue(&client, &path, Layout::ZooKeeper);
+    let queue = queue(&client, &path, QueueLayout::ZooKeeper);
     put(&queue, &["ours"]).await?;
     let first = format!("{path}/qn-0000000000");
     assert_eq!(other.get_data(&first).await?.0, "ours");
@@ -155,14 +160,15 @@ async fn zookeeper_layout_interoperates_with_lockless_consumers() -> TestResult 
     Ok(())
 }
 
-/// `Clock::advance` moves the monotonic clock but not the local wall clock, so only the estimate of the server's time
-/// advances.
+/// With `server_clock`, a delayed item becomes due according to an estimate of the server's time. Advancing the test's
+/// monotonic clock moves that estimate but not the local wall clock.
 #[tokio::test]
 async fn delay_can_use_the_server_clock() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let own = queue(&client, &service.path("own"), Layout::CuratorDelay);
-    let shared = queue(&client, &service.path("shared"), Layout::CuratorDelay).server_clock();
-    // Long enough for a slow machine, but shorter than the minute for which an estimate stays valid.
+    let own = queue(&client, &service.path("own"), QueueLayout::CuratorDelay);
+    let shared = queue(&client, &service.path("shared"), QueueLayout::CuratorDelay).server_clock();
+    // The delay is long enough for a slow machine, but shorter than the minute for which an estimate of the server's
+    // time stays valid.
     let delay = Duration::from_secs(30);
     for queue in [&own, &shared] {
         // Create all directories now. Creating one involves a backoff, which would never end with the clock stopped.
@@ -171,7 +177,7 @@ async fn delay_can_use_the_server_clock() -> TestResult {
         queue.put(&"work".to_owned()).delay(delay).await?;
         assert!(queue.try_take().await?.is_none());
     }
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     clock.advance(delay).await;
     take(&shared).await?.ack().await?;
     assert!(own.try_take().await?.is_none());
@@ -187,14 +193,14 @@ async fn delay_can_use_the_server_clock() -> TestResult {
 #[tokio::test]
 async fn priorities_and_delays_control_delivery_order() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for layout in [Layout::CuratorPriority, Layout::Kazoo, Layout::Native] {
+    for layout in [QueueLayout::CuratorPriority, QueueLayout::Kazoo, QueueLayout::Native] {
         let queue = queue(&client, &service.path(&format!("{layout:?}")), layout);
         for (item, priority) in [("late", 900), ("first", 1), ("second", 1), ("mid", 200)] {
             queue.put(&item.to_owned()).priority(priority).await?;
         }
         assert_eq!(drain(&queue).await?, ["first", "second", "mid", "late"], "{layout:?}");
     }
-    for layout in [Layout::CuratorDelay, Layout::Native] {
+    for layout in [QueueLayout::CuratorDelay, QueueLayout::Native] {
         let queue = queue(&client, &service.path(&format!("delay-{layout:?}")), layout);
         let hour = Duration::from_hours(1);
         queue.put(&"not today".to_owned()).not_before(SystemTime::now() + hour).await?;
@@ -209,7 +215,7 @@ async fn priorities_and_delays_control_delivery_order() -> TestResult {
         delivery.ack().await?;
         assert_eq!(queue.len().await?, 1);
     }
-    let refused = queue(&client, &service.path("plain"), Layout::Curator).put(&"x".to_owned()).priority(1).await;
+    let refused = queue(&client, &service.path("plain"), QueueLayout::Curator).put(&"x".to_owned()).priority(1).await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     Ok(())
 }
@@ -217,7 +223,7 @@ async fn priorities_and_delays_control_delivery_order() -> TestResult {
 #[tokio::test]
 async fn items_are_removed_by_id_unless_they_are_taken() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for layout in [Layout::CuratorId, Layout::Native] {
+    for layout in [QueueLayout::CuratorId, QueueLayout::Native] {
         let queue = queue(&client, &service.path(&format!("{layout:?}")), layout);
         for (item, id) in [("a", "x"), ("b", "y"), ("c", "x"), ("d", "x")] {
             queue.put(&item.to_owned()).id(id).await?;
@@ -228,7 +234,7 @@ async fn items_are_removed_by_id_unless_they_are_taken() -> TestResult {
         taken.ack().await?;
         assert_eq!(drain(&queue).await?, ["b"]);
     }
-    let refused = queue(&client, &service.path("plain"), Layout::Curator).remove("x").await;
+    let refused = queue(&client, &service.path("plain"), QueueLayout::Curator).remove("x").await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     Ok(())
 }
@@ -236,22 +242,22 @@ async fn items_are_removed_by_id_unless_they_are_taken() -> TestResult {
 /// Regression test: `remove` read from a lagging member that had not seen the put, and removed nothing.
 #[tokio::test]
 async fn remove_sees_items_put_through_another_member() -> TestResult {
-    let service = Service::ensemble(3).await?;
+    let service = TestService::ensemble(3).await?;
     let ensemble = service.members().ok_or("no ensemble")?;
     let leader = ensemble.leader().await;
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
     let (fast, slow) = (service.client_at(leader).await?, service.client_at(follower).await?);
     let path = service.path("queue");
-    let (theirs, ours) = (queue(&fast, &path, Layout::Native), queue(&slow, &path, Layout::Native));
-    theirs.put(&"kept".to_owned()).id("y").await?;
+    let (other_queue, own_queue) = (queue(&fast, &path, QueueLayout::Native), queue(&slow, &path, QueueLayout::Native));
+    other_queue.put(&"kept".to_owned()).id("y").await?;
     slow.sync("/").await?;
     service.lag(follower).await?;
-    theirs.put(&"unwanted".to_owned()).id("x").await?;
-    let removal = poll_times(ours.remove("x"), 1000, Duration::from_millis(200)).await;
+    other_queue.put(&"unwanted".to_owned()).id("x").await?;
+    let removal = poll_times(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
     assert!(matches!(removal, PollOutcome::Idle), "a lagging member answered the removal: {removal:?}");
     service.catch_up();
-    assert_eq!(soon("`remove` returns", ours.remove("x")).await??, 1);
-    assert_eq!(drain(&ours).await?, ["kept"]);
+    assert_eq!(soon("`remove` returns", own_queue.remove("x")).await??, 1);
+    assert_eq!(drain(&own_queue).await?, ["kept"]);
     Ok(())
 }
 
@@ -260,10 +266,10 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     const LIMIT: usize = 3;
     let (service, client) = start_with_client().await?;
     let path = service.path("queue");
-    let refusing = queue(&client, &path, Layout::Native).bounded(LIMIT, true);
+    let refusing = queue(&client, &path, QueueLayout::Native).bounded(LIMIT, true);
     let mut puts = Vec::new();
     for number in 0..8 {
-        let queue = queue(&service.client().await?, &path, Layout::Native).bounded(LIMIT, true);
+        let queue = queue(&service.client().await?, &path, QueueLayout::Native).bounded(LIMIT, true);
         puts.push(tokio::spawn(queue.put(&number.to_string()).into_future()));
     }
     let mut put = 0;
@@ -280,7 +286,7 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     assert!(matches!(too_many, Err(Error::Full { .. })), "{too_many:?}");
 
     let (client, proxy) = service.client_with_proxy().await?;
-    let waiting = queue(&client, &path, Layout::Native).bounded(LIMIT, false);
+    let waiting = queue(&client, &path, QueueLayout::Native).bounded(LIMIT, false);
     let late = waiting.put(&"late".to_owned()).timeout(Duration::from_millis(100)).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
     let before = proxy.request_count(OpCode::GetChildren2);
@@ -295,7 +301,7 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
 #[tokio::test]
 async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for layout in [Layout::Curator, Layout::Native, Layout::Kazoo] {
+    for layout in [QueueLayout::Curator, QueueLayout::Native, QueueLayout::Kazoo] {
         let path = service.path(&format!("{layout:?}"));
         let queue = Queue::<u32>::at(&path).on(&client).layout(layout).max_deliveries(2);
         queue.put(&1).await?;
@@ -322,8 +328,8 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
         assert!(String::from_utf8_lossy(&unreadable.data).contains("not a number"), "{dead:?}");
 
         // Put both dead letters back. Each keeps its original payload.
-        let theirs = wrong.dead_letters().await?;
-        assert!(queue.put_back(exhausted).await? && wrong.put_back(&theirs[1]).await?);
+        let dead_as_text = wrong.dead_letters().await?;
+        assert!(queue.put_back(exhausted).await? && wrong.put_back(&dead_as_text[1]).await?);
         assert!(!queue.put_back(exhausted).await?, "the dead letter must already be gone");
         let delivery = soon("an item is delivered", queue.take()).await??;
         assert_eq!((*delivery.payload(), delivery.attempt()), (1, 1));
@@ -339,21 +345,21 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
 async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
-    for layout in [Layout::Curator, Layout::Native] {
+    for layout in [QueueLayout::Curator, QueueLayout::Native] {
         let path = service.path(&format!("{layout:?}"));
-        let [ours, theirs] = [&other, &client].map(|client| queue(client, &path, layout).max_deliveries(1));
-        put(&ours, &["work"]).await?;
+        let [own_queue, other_queue] = [&other, &client].map(|client| queue(client, &path, layout).max_deliveries(1));
+        put(&own_queue, &["work"]).await?;
         client.sync("/").await?;
         // Partition the slower consumer after it selects the item and before it reads it.
-        proxy.inject_partition(Fault::BeforeRequest(OpCode::GetData));
-        let slower = tokio::spawn(async move { theirs.try_take().await });
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+        let slower = tokio::spawn(async move { other_queue.try_take().await });
         wait_for_fault(&proxy).await?;
-        let last = take(&ours).await?;
+        let last = take(&own_queue).await?;
         proxy.heal();
         assert!(soon("the slower consumer returns", slower).await???.is_none());
-        assert_eq!(ours.dead_letters().await?, []);
+        assert_eq!(own_queue.dead_letters().await?, []);
         last.ack().await?;
-        assert!(ours.is_empty().await?);
+        assert!(own_queue.is_empty().await?);
     }
     Ok(())
 }
@@ -362,9 +368,9 @@ async fn item_is_not_dead_lettered_during_its_last_delivery() -> TestResult {
 /// claim, so the item stayed locked until the session ended. `ack` also failed, so the item was redelivered.
 #[tokio::test]
 async fn ack_and_nack_work_after_a_revocation_request() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    let queue = queue(&client, &service.path("queue"), Layout::Curator);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Curator);
     put(&queue, &["work"]).await?;
     let delivery = take(&queue).await?;
     other.set_data(delivery.path(), "__REVOKE__", Version::Any).await?;
@@ -380,12 +386,12 @@ async fn ack_and_nack_work_after_a_revocation_request() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_consumers_process_each_item_once() -> TestResult {
     const ITEMS: usize = 40;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("queue");
     let mut consumers = tokio::task::JoinSet::new();
     for _ in 0..4 {
         let client = service.client().await?;
-        let queue = queue(&client, &path, Layout::Curator);
+        let queue = queue(&client, &path, QueueLayout::Curator);
         consumers.spawn(async move {
             let mut done = Vec::new();
             let mut items = queue.into_stream();
@@ -401,7 +407,7 @@ async fn concurrent_consumers_process_each_item_once() -> TestResult {
             Ok::<_, Error>(done)
         });
     }
-    let producer = queue(&service.client().await?, &path, Layout::Curator);
+    let producer = queue(&service.client().await?, &path, QueueLayout::Curator);
     for number in 0..ITEMS {
         producer.put(&number.to_string()).await?;
     }
@@ -426,13 +432,13 @@ async fn take_cost_is_independent_of_queue_length() -> TestResult {
     const TAKEN: usize = 50;
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("queue");
-    let (ours, theirs) =
-        (queue(&client, &path, Layout::Native), queue(&service.client().await?, &path, Layout::Native));
-    // Create the directories.
-    put(&theirs, &["warm up"]).await?;
-    drain(&theirs).await?;
+    let (own_queue, other_queue) =
+        (queue(&client, &path, QueueLayout::Native), queue(&service.client().await?, &path, QueueLayout::Native));
+    // Create the queue's directories first, so that their requests are not counted.
+    put(&other_queue, &["warm up"]).await?;
+    drain(&other_queue).await?;
     for first in (0..ITEMS).step_by(500) {
-        theirs.put_all(&(first..first + 500).map(|number| number.to_string()).collect::<Vec<_>>()).await?;
+        other_queue.put_all(&(first..first + 500).map(|number| number.to_string()).collect::<Vec<_>>()).await?;
     }
     client.sync("/").await?;
     let seen = || {
@@ -440,7 +446,7 @@ async fn take_cost_is_independent_of_queue_length() -> TestResult {
     };
     let before = seen();
     for number in 0..TAKEN {
-        let delivery = ours.take().await?;
+        let delivery = own_queue.take().await?;
         assert_eq!(*delivery.payload(), number.to_string());
         delivery.ack().await?;
     }
@@ -449,16 +455,16 @@ async fn take_cost_is_independent_of_queue_length() -> TestResult {
     assert_eq!((reads, writes), (2 * TAKEN, 2 * TAKEN));
 
     // The consumer still sees new items, and the claims and releases of other consumers.
-    let other_delivery = take(&theirs).await?;
+    let other_delivery = take(&other_queue).await?;
     assert_eq!(*other_delivery.payload(), TAKEN.to_string());
-    theirs.put(&"urgent".to_owned()).priority(-1).await?;
+    other_queue.put(&"urgent".to_owned()).priority(-1).await?;
     client.sync("/").await?;
-    let urgent = take(&ours).await?;
-    let next = take(&ours).await?;
+    let urgent = take(&own_queue).await?;
+    let next = take(&own_queue).await?;
     assert_eq!([urgent.payload(), next.payload()], ["urgent", &(TAKEN + 1).to_string()]);
     other_delivery.nack().await?;
     client.sync("/").await?;
-    assert_eq!(*take(&ours).await?.payload(), TAKEN.to_string());
+    assert_eq!(*take(&own_queue).await?.payload(), TAKEN.to_string());
     assert_eq!(proxy.request_count(OpCode::GetChildren2) - before[1], 2, "the queue must not be listed again");
     Ok(())
 }
@@ -466,7 +472,7 @@ async fn take_cost_is_independent_of_queue_length() -> TestResult {
 #[tokio::test]
 async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for layout in [Layout::Native, Layout::CuratorDelay] {
+    for layout in [QueueLayout::Native, QueueLayout::CuratorDelay] {
         let path = service.path(&format!("{layout:?}"));
         let queue = queue(&client, &path, layout).max_deliveries(3);
         put(&queue, &["flaky", "next"]).await?;
@@ -491,13 +497,13 @@ async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
         );
         assert!(
             service
-                .children(&if layout == Layout::Native { path + "/locks" } else { path + "-locks" })
+                .children(&if layout == QueueLayout::Native { path + "/locks" } else { path + "-locks" })
                 .await?
                 .is_empty()
         );
     }
     // In a layout without delays, `nack_after` fails and the item is released immediately.
-    let plain = queue(&client, &service.path("plain"), Layout::Curator);
+    let plain = queue(&client, &service.path("plain"), QueueLayout::Curator);
     put(&plain, &["work"]).await?;
     let refused = take(&plain).await?.nack_after(Duration::from_hours(1)).await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
@@ -506,39 +512,39 @@ async fn nack_after_delays_and_reject_dead_letters() -> TestResult {
     Ok(())
 }
 
-/// Each operation moves the item exactly once despite a lost reply, and a consumer that lost its claim cannot move the
-/// item.
+/// `nack_after`, `reject` and `put_back` each move the item exactly once despite a lost reply, and a consumer that lost
+/// its claim cannot move the item.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_18_nack_after_reject_and_put_back_apply_once_despite_lost_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         let path = service.path(&format!("{fault:?}"));
-        let ours = queue(&client, &path, Layout::Native).loss_policy(LossPolicy::Expired);
-        put(&ours, &["work"]).await?;
-        let delivery = take(&ours).await?;
+        let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(LossPolicy::Expired);
+        put(&own_queue, &["work"]).await?;
+        let delivery = take(&own_queue).await?;
         proxy.inject(fault);
         soon("`nack_after` returns", delivery.nack_after(Duration::from_millis(1))).await??;
         assert!(!proxy.is_armed());
-        let delivery = take(&ours).await?;
+        let delivery = take(&own_queue).await?;
         assert_eq!(delivery.attempt(), 2);
         proxy.inject(fault);
         soon("`reject` returns", delivery.reject("no")).await??;
         assert!(!proxy.is_armed());
-        let dead = ours.dead_letters().await?;
-        assert_eq!((dead.len(), ours.len().await?), (1, 0), "{fault:?}");
+        let dead = own_queue.dead_letters().await?;
+        assert_eq!((dead.len(), own_queue.len().await?), (1, 0), "{fault:?}");
         proxy.inject(fault);
-        assert!(soon("`put_back` returns", ours.put_back(&dead[0])).await??);
+        assert!(soon("`put_back` returns", own_queue.put_back(&dead[0])).await??);
         assert!(!proxy.is_armed());
-        assert_eq!((ours.dead_letters().await?.len(), ours.len().await?), (0, 1), "{fault:?}");
+        assert_eq!((own_queue.dead_letters().await?.len(), own_queue.len().await?), (0, 1), "{fault:?}");
 
-        let late = take(&ours).await?;
+        let late = take(&own_queue).await?;
         other.delete(late.path(), Version::Any).await?;
-        let current = take(&queue(&other, &path, Layout::Native)).await?;
+        let current = take(&queue(&other, &path, QueueLayout::Native)).await?;
         let refused = late.reject("too late").await;
         assert!(matches!(refused, Err(Error::Lost { .. })), "{refused:?}");
         current.ack().await?;
-        assert!(ours.dead_letters().await?.is_empty());
+        assert!(own_queue.dead_letters().await?.is_empty());
     }
     Ok(())
 }
@@ -548,10 +554,10 @@ async fn scenario_18_nack_after_reject_and_put_back_apply_once_despite_lost_repl
 async fn stream_prefetches_and_releases_undelivered_items() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("queue");
-    let (ours, theirs) =
-        (queue(&client, &path, Layout::Native), queue(&service.client().await?, &path, Layout::Native));
-    put(&ours, &["a", "b", "c", "d", "e"]).await?;
-    let mut stream = ours.clone().prefetch(2).into_stream();
+    let (own_queue, other_queue) =
+        (queue(&client, &path, QueueLayout::Native), queue(&service.client().await?, &path, QueueLayout::Native));
+    put(&own_queue, &["a", "b", "c", "d", "e"]).await?;
+    let mut stream = own_queue.clone().prefetch(2).into_stream();
     let first = soon("the first item is delivered", stream.next()).await?.ok_or("stream ended")??;
     assert_eq!(first.payload(), "a");
     first.ack().await?;
@@ -560,14 +566,14 @@ async fn stream_prefetches_and_releases_undelivered_items() -> TestResult {
     // The stream now holds three claims: the second item and two prefetched items.
     let locks = format!("{path}/locks");
     wait_for_children(&service, &locks, 3).await?;
-    let other = take(&theirs).await?;
+    let other = take(&other_queue).await?;
     assert_eq!(other.payload(), "e");
     other.ack().await?;
     drop(stream);
     wait_for_children(&service, &locks, 1).await?;
-    assert_eq!(drain_synced(&client, &ours).await?, ["c", "d"]);
+    assert_eq!(drain_synced(&client, &own_queue).await?, ["c", "d"]);
     second.ack().await?;
-    assert!(ours.is_empty().await?);
+    assert!(own_queue.is_empty().await?);
     Ok(())
 }
 
@@ -588,7 +594,7 @@ impl Codec<String> for FailingCodec {
 async fn failed_batch_puts_no_items() -> TestResult {
     let (service, client) = start_with_client().await?;
     let batch = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect::<Vec<_>>();
-    for layout in [Layout::Curator, Layout::Native, Layout::Kazoo] {
+    for layout in [QueueLayout::Curator, QueueLayout::Native, QueueLayout::Kazoo] {
         let path = service.path(&format!("{layout:?}"));
         let queue = Queue::with_codec(FailingCodec, &path).on(&client).layout(layout);
         queue.put(&"first".to_owned()).await?;
@@ -613,8 +619,8 @@ async fn partial_batch_is_never_visible() -> TestResult {
     const BATCHES: usize = 8;
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("queue");
-    let reader = queue(&service.client().await?, &path, Layout::Curator);
-    let producer = queue(&client, &path, Layout::Curator);
+    let reader = queue(&service.client().await?, &path, QueueLayout::Curator);
+    let producer = queue(&client, &path, QueueLayout::Curator);
     let reading = tokio::spawn(async move {
         let mut seen = 0;
         while seen < BATCH * BATCHES {
@@ -627,8 +633,8 @@ async fn partial_batch_is_never_visible() -> TestResult {
     for number in 0..BATCHES {
         let items: Vec<_> = (0..BATCH).map(|item| format!("{number}/{item}")).collect();
         match number % 4 {
-            1 => proxy.inject(Fault::BeforeReply(OpCode::Multi)),
-            2 => proxy.inject(Fault::BeforeRequest(OpCode::Multi)),
+            1 => proxy.inject(ProxyFault::BeforeReply(OpCode::Multi)),
+            2 => proxy.inject(ProxyFault::BeforeRequest(OpCode::Multi)),
             _ => {}
         }
         soon("the batch is put", producer.put_all(&items).into_future()).await??;

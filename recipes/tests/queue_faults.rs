@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::queue::{Layout, Queue};
-use menagerie_recipes::{Error, LossPolicy, LossReason, Parents, with_client};
+use menagerie_recipes::queue::{Queue, QueueLayout};
+use menagerie_recipes::{Error, LossPolicy, LossReason, ParentPolicy, with_client};
 
 use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, expire_while_partitioned, poll_times,
-    soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, expire_while_partitioned,
+    poll_times, soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 
 /// Regression test: the session expired after the reply to `ack` was lost and before the client could check the
@@ -19,11 +19,11 @@ use crate::support::{
 #[tokio::test]
 async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let queue = queue(&client, &service.path("queue"), Layout::Native).loss_policy(LossPolicy::Expired);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
     put(&queue, &["work"]).await?;
     let delivery = take(&queue).await?;
-    let failed_syncs = std::iter::repeat_n(Fault::BeforeRequest(OpCode::Sync), 10_000);
-    proxy.inject_all(std::iter::once(Fault::BeforeReply(OpCode::Multi)).chain(failed_syncs));
+    let failed_syncs = std::iter::repeat_n(ProxyFault::BeforeRequest(OpCode::Sync), 10_000);
+    proxy.inject_all(std::iter::once(ProxyFault::BeforeReply(OpCode::Multi)).chain(failed_syncs));
     let before = proxy.request_count(OpCode::Sync);
     let acknowledging = tokio::spawn(delivery.ack());
     wait_for_requests(&proxy, OpCode::Sync, before + 1).await?;
@@ -34,12 +34,13 @@ async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> Tes
     Ok(())
 }
 
-/// By the time of the late `ack`, another consumer has claimed the item.
+/// A consumer's session expires, and another consumer claims its item. The first consumer's late `ack` must fail and
+/// leave the new claim intact.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    for layout in [Layout::Curator, Layout::Native, Layout::Kazoo] {
+    let service = TestService::start().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
+    for layout in [QueueLayout::Curator, QueueLayout::Native, QueueLayout::Kazoo] {
         let path = service.path(&format!("{layout:?}"));
         let (slow, fast) = (proxy.client().await?, service.client().await?);
         let (slow_queue, fast_queue) = (queue(&slow, &path, layout), queue(&fast, &path, layout));
@@ -62,13 +63,15 @@ async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
     Ok(())
 }
 
-/// The session stays alive, but the claim znode is deleted and another consumer claims the item.
+/// A consumer's claim znode is deleted while its session stays alive, and another consumer claims the item. The first
+/// consumer's late `ack` must fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (slow, fast) = (service.client().await?, service.client().await?);
     let path = service.path("queue");
-    let (slow_queue, fast_queue) = (queue(&slow, &path, Layout::Curator), queue(&fast, &path, Layout::Curator));
+    let (slow_queue, fast_queue) =
+        (queue(&slow, &path, QueueLayout::Curator), queue(&fast, &path, QueueLayout::Curator));
     put(&fast_queue, &["work"]).await?;
     let late = take(&slow_queue).await?;
     fast.delete(late.path(), Version::Any).await?;
@@ -78,8 +81,8 @@ async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
     let refused = late.ack().await;
     assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
     // The cleanup after the failed `ack` checks the owner marker, so it does not delete the other consumer's claim.
-    let marker = fast_queue.try_take().await?;
-    assert!(marker.is_none(), "the item must still be claimed");
+    let unclaimed = fast_queue.try_take().await?;
+    assert!(unclaimed.is_none(), "the item must still be claimed");
     // A claim made by another library, which does not write to the item, must not be mistaken for this consumer's claim
     // either.
     let item = current.item().to_owned();
@@ -96,54 +99,54 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     for (number, fault) in
-        [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
+        [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
     {
         let path = service.path(&format!("queue-{number}"));
-        let ours = queue(&client, &path, Layout::Native).loss_policy(LossPolicy::Expired).max_deliveries(3);
-        let theirs = queue(&other, &path, Layout::Native);
+        let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(LossPolicy::Expired).max_deliveries(3);
+        let other_queue = queue(&other, &path, QueueLayout::Native);
         let (locks, receipts) = (format!("{path}/locks"), format!("{path}/receipts"));
         // Create the directories first, so that the fault hits the operation under test.
-        put(&ours, &["warm", "up"]).await?;
-        drain(&ours).await?;
+        put(&own_queue, &["warm", "up"]).await?;
+        drain(&own_queue).await?;
 
         // Another consumer processes the item before the producer learns the outcome of its put. The producer must not
         // put it again.
         proxy.inject_partition(fault);
-        let putting = tokio::spawn(ours.put(&"once".to_owned()).id("x").into_future());
+        let putting = tokio::spawn(own_queue.put(&"once".to_owned()).id("x").into_future());
         wait_for_fault(&proxy).await?;
         // Sync before draining, because the two clients may be connected to different members.
-        let early = drain_synced(&other, &theirs).await?;
+        let early = drain_synced(&other, &other_queue).await?;
         proxy.heal();
         soon("put succeeds despite a lost reply", putting).await???;
-        let late = drain_synced(&other, &theirs).await?;
+        let late = drain_synced(&other, &other_queue).await?;
         assert_eq!([early, late].concat(), ["once"], "{fault:?}");
 
-        put(&theirs, &["work"]).await?;
+        put(&other_queue, &["work"]).await?;
         proxy.inject(fault);
-        let delivery = take(&ours).await?;
+        let delivery = take(&own_queue).await?;
         assert!(!proxy.is_armed());
         assert_eq!((delivery.payload().as_str(), delivery.attempt()), ("work", 1));
-        assert!(theirs.try_take().await?.is_none(), "the item must be claimed only once");
+        assert!(other_queue.try_take().await?.is_none(), "the item must be claimed only once");
 
         proxy.inject(fault);
         soon("ack succeeds despite a lost reply", delivery.ack()).await??;
         other.sync("/").await?;
-        assert!(!proxy.is_armed() && theirs.is_empty().await?);
+        assert!(!proxy.is_armed() && other_queue.is_empty().await?);
 
-        theirs.put(&"unwanted".to_owned()).id("x").await?;
+        other_queue.put(&"unwanted".to_owned()).id("x").await?;
         proxy.inject(fault);
-        assert_eq!(soon("remove survives a lost reply", ours.remove("x")).await??, 1);
+        assert_eq!(soon("remove survives a lost reply", own_queue.remove("x")).await??, 1);
         assert!(!proxy.is_armed());
 
         // An exhausted item is dead-lettered exactly once.
-        put(&theirs, &["worn"]).await?;
+        put(&other_queue, &["worn"]).await?;
         for _ in 0..3 {
-            take(&ours).await?.nack().await?;
+            take(&own_queue).await?.nack().await?;
         }
         proxy.inject(fault);
-        assert!(soon("dead-lettering survives a lost reply", ours.try_take()).await??.is_none());
+        assert!(soon("dead-lettering survives a lost reply", own_queue.try_take()).await??.is_none());
         assert!(!proxy.is_armed());
-        assert_eq!((ours.dead_letters().await?.len(), ours.len().await?), (1, 0));
+        assert_eq!((own_queue.dead_letters().await?.len(), own_queue.len().await?), (1, 0));
         eventually("all claims are removed", || service.children(&locks), Vec::is_empty).await?;
         eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
     }
@@ -154,11 +157,11 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
 async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
-    for layout in [Layout::Curator, Layout::Native] {
+    for layout in [QueueLayout::Curator, QueueLayout::Native] {
         let path = service.path(&format!("{layout:?}"));
-        let items = if layout == Layout::Native { format!("{path}/items") } else { path.clone() };
+        let items = if layout == QueueLayout::Native { format!("{path}/items") } else { path.clone() };
         let (consumer, producer) = (queue(&client, &path, layout), queue(&other, &path, layout));
-        // Create the directory.
+        // Put and take one item to create the queue's directories.
         put(&producer, &["before"]).await?;
         drain(&producer).await?;
         let before = proxy.request_count(OpCode::GetChildren2);
@@ -202,7 +205,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("queue");
-    let (consumer, holder) = (queue(&client, &path, Layout::Curator), queue(&other, &path, Layout::Curator));
+    let (consumer, holder) = (queue(&client, &path, QueueLayout::Curator), queue(&other, &path, QueueLayout::Curator));
     put(&holder, &["work"]).await?;
     let held = take(&holder).await?;
     let before = proxy.request_count(OpCode::GetChildren2);
@@ -210,13 +213,13 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
         let consumer = consumer.clone();
         async move { consumer.take().await }
     });
-    // The consumer watches both the item and the claim directory.
+    // The consumer watches both the item directory and the claim directory.
     wait_for_child_watches(&proxy, &client, before, 2).await?;
     drop(held);
     let delivery = soon("the waiter gets the item", waiter).await???;
     delivery.ack().await?;
     let before = proxy.request_count(OpCode::GetChildren2);
-    let consumer = queue(&client, &path, Layout::Curator);
+    let consumer = queue(&client, &path, QueueLayout::Curator);
     let waiter = tokio::spawn(async move { consumer.take().await });
     wait_for_child_watches(&proxy, &client, before, 1).await?;
     expire_while_partitioned(&service, &client, &proxy).await?;
@@ -229,7 +232,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
 async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("queue");
-    let queue = queue(&client, &path, Layout::Native);
+    let queue = queue(&client, &path, QueueLayout::Native);
     let locks = format!("{path}/locks");
     put(&queue, &["work"]).await?;
     let mut was_ready = false;
@@ -257,7 +260,7 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
 async fn queue_honours_the_parents_option_and_uses_the_ambient_client() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/queue");
-    let refused = queue(&client, &path, Layout::Native).parents(Parents::Require).put(&"x".to_owned()).await;
+    let refused = queue(&client, &path, QueueLayout::Native).parents(ParentPolicy::Require).put(&"x".to_owned()).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let item = with_client(client.clone(), async {
         let numbers = Queue::<u32>::at(&path);
@@ -292,14 +295,15 @@ async fn large_undecodable_item_does_not_block_the_queue() -> TestResult {
 #[tokio::test]
 async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let [ours, theirs] = ["ours", "theirs"].map(|name| queue(&client, &service.path(name), Layout::Curator));
-    put(&theirs, &["work"]).await?;
-    take(&theirs).await?.reject("not now").await?;
-    let letter = theirs.dead_letters().await?.remove(0);
-    let refused = ours.put_back(&letter).await;
+    let [own_queue, other_queue] =
+        ["ours", "theirs"].map(|name| queue(&client, &service.path(name), QueueLayout::Curator));
+    put(&other_queue, &["work"]).await?;
+    take(&other_queue).await?.reject("not now").await?;
+    let dead_letter = other_queue.dead_letters().await?.remove(0);
+    let refused = own_queue.put_back(&dead_letter).await;
     assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
-    assert!(theirs.put_back(&letter).await?);
-    assert_eq!(drain(&theirs).await?, ["work"]);
+    assert!(other_queue.put_back(&dead_letter).await?);
+    assert_eq!(drain(&other_queue).await?, ["work"]);
     Ok(())
 }
 
@@ -311,7 +315,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     let path = service.path("queue");
     service.create_znode(&path).await?;
     client.create(&format!("{path}/qn-"), vec![b'x'; 1_048_300], CreateMode::PersistentSequential).await?;
-    let queue = queue(&client, &path, Layout::ZooKeeper);
+    let queue = queue(&client, &path, QueueLayout::ZooKeeper);
     put(&queue, &["next"]).await?;
     let next = take(&queue).await?;
     assert_eq!(next.payload(), "next");

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Fault, Service, TestResult, soon, start_with_client, start_with_proxy};
+use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_client, start_with_proxy};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, RateLimit};
 
@@ -12,7 +12,7 @@ const HOUR: Duration = Duration::from_hours(1);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limit_is_shared_across_clients() -> TestResult {
     const COUNT: u32 = 10;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("limit");
     let mut tries = Vec::new();
     for _ in 0..4 {
@@ -38,7 +38,7 @@ async fn limit_is_shared_across_clients() -> TestResult {
 async fn permits_after_the_burst_are_evenly_spaced() -> TestResult {
     const COUNT: u32 = 4;
     const PERIOD: Duration = Duration::from_millis(400);
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let limit = RateLimit::at(service.path("limit"), COUNT, PERIOD).on(&service.client().await?);
     let start = Instant::now();
     for _ in 0..2 * COUNT {
@@ -54,7 +54,7 @@ async fn scenario_18_lost_reply_consumes_one_permit() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let limit = RateLimit::at(service.path("limit"), 3, HOUR).on(&client);
     assert!(limit.try_acquire().await?);
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         proxy.inject(fault);
         assert!(soon("`try_acquire` returns", limit.try_acquire()).await??, "{fault:?}");
         assert!(!proxy.is_armed());
@@ -65,7 +65,8 @@ async fn scenario_18_lost_reply_consumes_one_permit() -> TestResult {
     Ok(())
 }
 
-/// Regression test: intervals that cannot be represented in microseconds allowed unlimited permits or caused a panic.
+/// Regression test: a rate limit whose interval between permits cannot be represented in microseconds allowed unlimited
+/// permits or caused a panic.
 #[tokio::test]
 async fn invalid_limit_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -1,11 +1,12 @@
-//! Checks the exact requests that each uncontended recipe operation sends, and documents the purpose of each request.
+//! Checks the exact requests that common recipe operations send without contention, and documents the purpose of each
+//! request.
 
 use std::collections::BTreeMap;
 
-use crate::support::{Proxy, Service, TestResult, eventually};
+use crate::support::{FaultProxy, TestResult, TestService, eventually};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Counter, Election, Group, Lock, Semaphore, Sequence};
 
 /// The request types that these tests count.
@@ -24,17 +25,17 @@ const COUNTED_OPS: [OpCode; 11] = [
 ];
 
 /// A client whose requests are counted by a proxy.
-struct RequestCounter {
+struct CountedClient {
     client: Client,
-    proxy: Proxy,
+    proxy: FaultProxy,
     /// The expected cumulative number of requests, by opcode name.
     expected_totals: BTreeMap<String, usize>,
 }
 
-impl RequestCounter {
-    async fn open(service: &Service) -> TestResult<Self> {
+impl CountedClient {
+    async fn open(service: &TestService) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
-        Ok(RequestCounter { client, proxy, expected_totals: BTreeMap::new() })
+        Ok(CountedClient { client, proxy, expected_totals: BTreeMap::new() })
     }
 
     /// Waits until the client has sent exactly the `expected` requests since the previous call.
@@ -63,10 +64,10 @@ impl RequestCounter {
 
 #[tokio::test]
 async fn lock_costs_four_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("lock"));
     Lock::acquire(&path).on(&other).await?.release().await?;
-    let mut requests = RequestCounter::open(&service).await?;
+    let mut requests = CountedClient::open(&service).await?;
     let guard = Lock::acquire(&path).on(&requests.client).await?;
     // Create the contender znode, list the queue, and watch the new znode so that the holder notices its deletion.
     requests.expect_requests("acquire", &[OpCode::Create2, OpCode::GetChildren, OpCode::GetData]).await?;
@@ -77,12 +78,12 @@ async fn lock_costs_four_requests() -> TestResult {
 
 #[tokio::test]
 async fn leadership_costs_four_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("leader"));
     Election::campaign(&path, "host-1").on(&other).await?.resign().await?;
-    let mut requests = RequestCounter::open(&service).await?;
+    let mut requests = CountedClient::open(&service).await?;
     let leader = Election::campaign(&path, "host-2").on(&requests.client).await?;
-    // The same requests as for a lock.
+    // A campaign sends the same three requests as a lock acquisition.
     requests.expect_requests("campaign", &[OpCode::Create2, OpCode::GetChildren, OpCode::GetData]).await?;
     leader.resign().await?;
     requests.expect_requests("resign", &[OpCode::Delete]).await?;
@@ -91,11 +92,11 @@ async fn leadership_costs_four_requests() -> TestResult {
 
 #[tokio::test]
 async fn permit_costs_seven_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("pool"));
-    Semaphore::at(&path, Permits::Fixed(2)).on(&other).acquire().await?.release().await?;
-    let mut requests = RequestCounter::open(&service).await?;
-    let permit = Semaphore::at(&path, Permits::Fixed(2)).on(&requests.client).acquire().await?;
+    Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&other).acquire().await?.release().await?;
+    let mut requests = CountedClient::open(&service).await?;
+    let permit = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&requests.client).acquire().await?;
     // Create the queue znode, read the configured permit count, list the queue, list and watch the leases, swap the
     // queue znode for a lease, and watch the lease.
     let acquire = [OpCode::Create2, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::Multi];
@@ -107,10 +108,10 @@ async fn permit_costs_seven_requests() -> TestResult {
 
 #[tokio::test]
 async fn membership_costs_five_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("group"));
     Group::join(&path, "host-1").on(&other).await?.leave().await?;
-    let mut requests = RequestCounter::open(&service).await?;
+    let mut requests = CountedClient::open(&service).await?;
     let member = Group::join(&path, "host-2").on(&requests.client).await?;
     // Create the member znode, and watch it so that it can be recreated.
     requests.expect_requests("join", &[OpCode::Create2, OpCode::GetData]).await?;
@@ -122,22 +123,22 @@ async fn membership_costs_five_requests() -> TestResult {
 
 #[tokio::test]
 async fn unique_name_costs_two_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("ids"));
     Sequence::next(&path).on(&other).await?;
-    let mut requests = RequestCounter::open(&service).await?;
+    let mut requests = CountedClient::open(&service).await?;
     Sequence::next(&path).on(&requests.client).await?;
-    // Create a sequential znode and delete it.
+    // `Sequence::next` creates a sequential znode and deletes it.
     requests.expect_requests("next", &[OpCode::Create2, OpCode::Delete]).await?;
     requests.close().await
 }
 
 #[tokio::test]
 async fn counter_addition_costs_three_requests() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("count"));
     Counter::at(&path).on(&other).add(1).await?;
-    let mut requests = RequestCounter::open(&service).await?;
+    let mut requests = CountedClient::open(&service).await?;
     Counter::at(&path).on(&requests.client).add(1).await?;
     // Read the value, write the new value with a receipt, and delete the receipt. After a lost reply, the receipt
     // proves that the write was applied.

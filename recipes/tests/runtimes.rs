@@ -2,45 +2,46 @@
 //! wait for abandoned znodes, and a blocked thread does not lose the session.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
-use crate::support::{LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, Service, TestResult, eventually, soon};
+use crate::support::{LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, soon};
 use menagerie_core::client::Client;
-use menagerie_recipes::lock::Exclusive;
+use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::queue::Queue;
-use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Barrier, Election, Group, GuardedWorkError, Lock, LossReason, RwLock, Semaphore};
 use tokio::runtime::Runtime;
 
-/// Acquires one guard of each kind with `client`.
-async fn hold_all(client: &Client, service: &Service) -> TestResult<Vec<(&'static str, Box<dyn AnyGuard>)>> {
+/// Acquires a guard from each of seven recipes with `client`, and returns them with their labels.
+async fn hold_all(client: &Client, service: &TestService) -> TestResult<Vec<(&'static str, Box<dyn AnyGuard>)>> {
     let queue = Queue::<u32>::at(service.path("queue")).on(client);
     queue.put(&1).await?;
     Ok(vec![
         ("lock", Box::new(Lock::acquire(service.path("lock")).on(client).await?)),
         ("reader", Box::new(RwLock::read(service.path("rw")).on(client).await?)),
-        ("permit", Box::new(Semaphore::at(service.path("pool"), Permits::Fixed(1)).on(client).acquire().await?)),
+        ("permit", Box::new(Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1)).on(client).acquire().await?)),
         ("leadership", Box::new(Election::campaign(service.path("leader"), "host-1").on(client).await?)),
-        ("exclusive lock", Box::new(Exclusive::at(service.path("exclusive")).on(client).acquire().await?)),
+        ("exclusive lock", Box::new(ExclusiveLock::at(service.path("exclusive")).on(client).acquire().await?)),
         ("delivery", Box::new(queue.take().await?)),
         ("barrier", Box::new(Barrier::hold(service.path("barrier")).on(client).await?)),
     ])
 }
 
-/// Any guard that dereferences to `Held`.
+/// Any guard that dereferences to `HeldResource`.
 trait AnyGuard: Send {
-    fn held(&self) -> &menagerie_recipes::Held;
+    fn held(&self) -> &menagerie_recipes::HeldResource;
 }
 
-impl<G: std::ops::Deref<Target = menagerie_recipes::Held> + Send> AnyGuard for G {
-    fn held(&self) -> &menagerie_recipes::Held {
+impl<G: std::ops::Deref<Target = menagerie_recipes::HeldResource> + Send> AnyGuard for G {
+    fn held(&self) -> &menagerie_recipes::HeldResource {
         self
     }
 }
 
-/// Regression test: `lost()` never fired, so work ran to completion while another process held the lock.
+/// Regression test: when the client's runtime shut down, `lost()` never fired, so work ran to completion while another
+/// process held the lock.
 #[test]
 fn promise_02_holder_is_notified_when_the_clients_runtime_shuts_down() -> TestResult {
     let (runtime, short_lived) = (Runtime::new()?, Runtime::new()?);
-    let service = runtime.block_on(Service::start())?;
+    let service = runtime.block_on(TestService::start())?;
     let client = short_lived.block_on(service.client())?;
     let guards = runtime.block_on(hold_all(&client, &service))?;
     drop(short_lived);
@@ -63,7 +64,7 @@ fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
     let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
     for (short_lived, has_thread) in [(one_thread()?, false), (Runtime::new()?, false), (one_thread()?, true)] {
         let runtime = Runtime::new()?;
-        let service = runtime.block_on(Service::start())?;
+        let service = runtime.block_on(TestService::start())?;
         let session = short_lived.block_on(async {
             let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
             let client = if has_thread { client.dedicated_thread() } else { client }.connect().await?;
@@ -90,7 +91,7 @@ fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
 #[test]
 fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
     let runtime = Runtime::new()?;
-    let service = runtime.block_on(Service::start())?;
+    let service = runtime.block_on(TestService::start())?;
     let blocked = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     blocked.block_on(async {
         let client = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT).dedicated_thread();

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Fault, Proxy, Service, TestResult, eventually, soon, start_with_client, start_with_proxy, wait_for_children,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy,
+    wait_for_children,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::rw_lock::{Mode, ReadGuard, RwLock, RwNaming, WriteGuard};
-use menagerie_recipes::testing::Clock;
+use menagerie_recipes::rw_lock::{ReadGuard, RwLock, RwLockMode, RwNaming, WriteGuard};
+use menagerie_recipes::testing::PausedClockGuard;
 use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, with_client};
 
 /// Returns the ten-digit sequence number at the end of a znode path.
@@ -58,7 +59,7 @@ async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult 
         assert!(writer.path().ends_with(&format!("{write}0000000001")), "{}", writer.path());
         let queue = lock.read().naming(naming).contenders().await?;
         let seen: Vec<_> = queue.iter().map(|one| (one.mode, &one.contender.payload[..])).collect();
-        assert_eq!(seen, [(Mode::Read, &b"host-1"[..]), (Mode::Write, &b"host-2"[..])]);
+        assert_eq!(seen, [(RwLockMode::Read, &b"host-1"[..]), (RwLockMode::Write, &b"host-2"[..])]);
         assert_eq!(queue[0].contender.token, reader.token());
         let other = if naming == RwNaming::Curator { RwNaming::Kazoo } else { RwNaming::Curator };
         let refused = lock.read().naming(other).await;
@@ -72,8 +73,8 @@ async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult 
 #[tokio::test]
 async fn scenario_12_waiter_is_woken_only_by_its_nearest_blocker() -> TestResult {
     const READERS: usize = 4;
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let service = TestService::start().await?;
+    let proxy = FaultProxy::start(service.hosts()).await?;
     let path = service.path("lock");
     let mut clients = Vec::new();
     for _ in 0..3 + READERS {
@@ -112,7 +113,7 @@ async fn scenario_12_waiter_is_woken_only_by_its_nearest_blocker() -> TestResult
 async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
-    for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
+    for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
         let path = service.path(&format!("lock-{fault:?}"));
         let lock = RwLock::at(&path).on(&client);
         let others = RwLock::at(&path).on(&other);
@@ -143,7 +144,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
         let other_reader = soon("the next reader acquires the lock", right_behind.wait()).await??;
         assert_eq!(behind_it.position().await?, 3);
         let names: Vec<_> = lock.contenders().await?.into_iter().map(|one| one.mode).collect();
-        assert_eq!(names, [Mode::Read, Mode::Read, Mode::Write, Mode::Read]);
+        assert_eq!(names, [RwLockMode::Read, RwLockMode::Read, RwLockMode::Write, RwLockMode::Read]);
         assert_eq!(client.get_data(reader.path()).await?.0, "host-1");
         other_reader.release().await?;
         reader.fenced().check(&path, Version::Any).commit().await?;
@@ -218,11 +219,11 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let lock = RwLock::at(service.path("lock")).on(&client);
     for fault in [
-        Fault::BeforeReply(OpCode::Multi),
-        Fault::BeforeRequest(OpCode::Multi),
-        Fault::BeforeReply(OpCode::GetChildren),
-        Fault::BeforeReply(OpCode::GetData),
-        Fault::BeforeReply(OpCode::Delete),
+        ProxyFault::BeforeReply(OpCode::Multi),
+        ProxyFault::BeforeRequest(OpCode::Multi),
+        ProxyFault::BeforeReply(OpCode::GetChildren),
+        ProxyFault::BeforeReply(OpCode::GetData),
+        ProxyFault::BeforeReply(OpCode::Delete),
     ] {
         let reader = lock.read().loss_policy(LossPolicy::Expired).await?;
         proxy.inject(fault);
@@ -244,7 +245,7 @@ async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
     let other = service.client().await?;
     let path = service.path("lock");
     let reader = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let upgrade = tokio::spawn(reader.try_upgrade());
     wait_for_children(&service, &path, 2).await?;
     let ticket = RwLock::read(&path).on(&other).enqueue().await?;
@@ -303,7 +304,7 @@ async fn upgrade_and_downgrade_do_not_restart_the_lease() -> TestResult {
     const STEP: Duration = Duration::from_secs(16);
     let (service, client) = start_with_client().await?;
     let reader = RwLock::read(service.path("lock")).on(&client).lease(LEASE).await?;
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     clock.advance(STEP).await;
     let writer = reader.try_upgrade().await?.map_err(|_| "the upgrade was refused")?;
     let reader = writer.downgrade().await?;

@@ -1,9 +1,9 @@
 //! Tests for the `with` methods, which run work under a guard and release the guard before they return.
 
-use crate::support::{Service, TestResult};
+use crate::support::{TestResult, TestService};
 use menagerie_core::client::{Client, Version};
-use menagerie_recipes::lock::Exclusive;
-use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Barrier, Election, Error, Group, Lock, LossReason, RwLock, Semaphore, with_client};
 
 /// Returns the number of ephemeral znodes that the client's session owns.
@@ -11,14 +11,14 @@ async fn count_ephemerals(client: &Client) -> Result<usize, Error> {
     Ok(client.get_ephemerals("/").await?.len())
 }
 
-/// Dropping a guard releases it in the background, so a program that exits right away can leave its znode until the
-/// session expires. `with` waits for the release.
+/// `with` must wait until its guard is released. Dropping a guard releases it in the background instead, so a program
+/// that exits right away can leave its znode until the session expires.
 #[tokio::test]
 async fn with_releases_every_kind_of_guard() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let client = &service.client().await?;
     let path = |name: &str| service.path(name);
-    let semaphore = Semaphore::at(path("pool"), Permits::Fixed(1)).on(client);
+    let semaphore = Semaphore::at(path("pool"), SemaphoreLimit::Fixed(1)).on(client);
     let count = async || count_ephemerals(client).await;
     let held = [
         ("lock", Lock::at(path("lock")).on(client).with(async |_| count().await).await?),
@@ -27,7 +27,7 @@ async fn with_releases_every_kind_of_guard() -> TestResult {
         ("writer", RwLock::write(path("rw")).on(client).with(async |_| count().await).await?),
         ("permit", semaphore.acquire().with(async |_| count().await).await?),
         ("leadership", Election::campaign(path("leader"), "host-1").on(client).with(async |_| count().await).await?),
-        ("exclusive lock", Exclusive::at(path("sole")).on(client).acquire().with(async |_| count().await).await?),
+        ("exclusive lock", ExclusiveLock::at(path("sole")).on(client).acquire().with(async |_| count().await).await?),
         ("barrier", Barrier::hold(path("barrier")).on(client).with(async |_| count().await).await?),
         ("member", Group::join(path("group"), "host-1").on(client).with(async |_| count().await).await?),
     ];
@@ -40,7 +40,7 @@ async fn with_releases_every_kind_of_guard() -> TestResult {
 
 #[tokio::test]
 async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let client = &service.client().await?;
     let lock = Lock::at(service.path("lock")).on(client);
     let failed = lock.with(async |_| Err::<(), _>(Error::Invalid("no such job".to_owned()))).await;

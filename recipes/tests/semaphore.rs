@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::semaphore::{Permits, Semaphore};
-use menagerie_recipes::{Error, LossPolicy, LossReason, Parents, with_client};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
+use menagerie_recipes::{Error, LossPolicy, LossReason, ParentPolicy, with_client};
 
 #[tokio::test]
 async fn permits_are_granted_in_fifo_order() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
     let one = pool.acquire().payload("host-1").await?;
     let two = pool.try_acquire().await?.ok_or("one permit should be available")?;
     assert!(pool.try_acquire().await?.is_none());
@@ -50,13 +50,13 @@ async fn waiters(pool: &Semaphore) -> TestResult<usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn held_permits_never_exceed_the_limit() -> TestResult {
     const PERMITS: usize = 3;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("pool");
     let held_permits = Arc::new(AtomicUsize::new(0));
     let mut tasks = Vec::new();
     for number in 0..8 {
         let client = service.client().await?;
-        let pool = Semaphore::at(&path, Permits::Fixed(PERMITS as u32)).on(&client);
+        let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(PERMITS as u32)).on(&client);
         let held_permits = Arc::clone(&held_permits);
         tasks.push(tokio::spawn(async move {
             for round in 0..5 {
@@ -81,7 +81,7 @@ async fn held_permits_never_exceed_the_limit() -> TestResult {
 async fn release_wakes_only_the_first_waiter() -> TestResult {
     const WAITERS: usize = 5;
     let (service, client, proxy) = start_with_proxy().await?;
-    let pool = Semaphore::at(service.path("pool"), Permits::Fixed(1)).on(&client);
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1)).on(&client);
     let mut permit = pool.acquire().await?;
     let head_listings = proxy.request_count(OpCode::GetChildren2) + 1;
     let mut tasks = Vec::new();
@@ -90,7 +90,7 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
         eventually("the waiter is queued", || waiters(&pool), |count| *count == number + 1).await?;
     }
     // The holder and each waiter watch their own znode. The first waiter also has a child watch, which
-    // `Service::watches` does not count on an external service.
+    // `TestService::watches` does not count on an external service.
     eventually("all waiters have set their watches", || service.watches(), |count| *count > WAITERS).await?;
     eventually(
         "the first waiter lists leases",
@@ -115,7 +115,7 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
 async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     let (service, client) = start_with_client().await?;
     let (path, count) = (service.path("pool"), service.path("deep/count"));
-    let pool = Semaphore::at(&path, Permits::Shared(count.clone())).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Shared(count.clone())).on(&client);
     let missing = pool.acquire().await;
     assert!(matches!(&missing, Err(Error::Client(error)) if error.is_no_node()), "{missing:?}");
     pool.resize(1).await?;
@@ -151,15 +151,15 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
 async fn invalid_requests_are_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
     for count in [0, 3] {
         let refused = pool.acquire_many(count).await;
         assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     }
     assert!(matches!(pool.resize(3).await, Err(Error::Invalid(_))));
-    let refused = pool.acquire().parents(Parents::Require).await;
+    let refused = pool.acquire().parents(ParentPolicy::Require).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
-    let refused = Semaphore::at("no-slash", Permits::Fixed(1)).on(&client).acquire().await;
+    let refused = Semaphore::at("no-slash", SemaphoreLimit::Fixed(1)).on(&client).acquire().await;
     assert!(matches!(refused, Err(Error::Path { .. })), "{refused:?}");
     Ok(())
 }
@@ -168,7 +168,7 @@ async fn invalid_requests_are_rejected() -> TestResult {
 async fn timeout_covers_the_whole_acquisition_and_leaves_no_znode() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
     let one = pool.acquire().await?;
     let timeout = Duration::from_millis(300);
     // One acquisition times out at the head of the queue and the other behind it.
@@ -188,14 +188,14 @@ async fn timeout_covers_the_whole_acquisition_and_leaves_no_znode() -> TestResul
 async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
     pool.acquire().await?.release().await?;
     for fault in [
-        Fault::BeforeReply(OpCode::Multi),
-        Fault::BeforeRequest(OpCode::Multi),
-        Fault::BeforeReply(OpCode::Create2),
-        Fault::BeforeReply(OpCode::GetChildren2),
-        Fault::BeforeReply(OpCode::GetData),
+        ProxyFault::BeforeReply(OpCode::Multi),
+        ProxyFault::BeforeRequest(OpCode::Multi),
+        ProxyFault::BeforeReply(OpCode::Create2),
+        ProxyFault::BeforeReply(OpCode::GetChildren2),
+        ProxyFault::BeforeReply(OpCode::GetData),
     ] {
         proxy.inject(fault);
         let acquire = pool.acquire_many(2).loss_policy(LossPolicy::Expired).into_future();
@@ -203,7 +203,7 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
         assert_eq!(service.children(&format!("{path}/leases")).await?.len(), 2);
         assert!(service.children(&format!("{path}/locks")).await?.is_empty());
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("release succeeds despite a lost reply", both.release()).await??;
         assert!(!proxy.is_armed());
         assert!(service.children(&format!("{path}/leases")).await?.is_empty());
@@ -215,11 +215,11 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
 async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
     let both = pool.acquire_many(2).loss_policy(LossPolicy::Expired).await?;
     let head = tokio::spawn(pool.acquire().into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;
-    let others = Semaphore::at(&path, Permits::Fixed(2)).on(&service.client().await?);
+    let others = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&service.client().await?);
     let next = tokio::spawn(others.acquire_many(2).into_future());
     eventually("the second waiter is queued", || waiters(&others), |count| *count == 2).await?;
     proxy.partition().await;
@@ -239,11 +239,11 @@ async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
 async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(3));
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(3));
     let three = with_client(client.clone(), async { pool.acquire_many(3).await }).await?;
     let state = service.path("state");
     three.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
-    let last = Semaphore::at(&path, Permits::Fixed(3)).on(&client).holders().await?.pop().ok_or("no holder")?;
+    let last = Semaphore::at(&path, SemaphoreLimit::Fixed(3)).on(&client).holders().await?.pop().ok_or("no holder")?;
     client.delete(&last.path, Version::Any).await?;
     assert_eq!(soon("the holder sees the loss", three.lost()).await?, LossReason::NodeDeleted);
     let late = three.fenced().set_data(&state, "2", Version::Any).commit().await;
@@ -259,7 +259,7 @@ async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
 async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, Permits::Fixed(1)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&client);
     let one = pool.acquire().await?;
     let waiter = tokio::spawn(pool.acquire().into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 2).await?;
@@ -279,7 +279,7 @@ async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
 async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("pool");
-    let pool = |permits| Semaphore::at(&path, Permits::Fixed(permits)).on(&client);
+    let pool = |permits| Semaphore::at(&path, SemaphoreLimit::Fixed(permits)).on(&client);
     let (one, two) = (pool(2).acquire().await?, pool(2).acquire().await?);
     assert_eq!(client.get_data(&path).await?.0, "2");
     let refused =
@@ -292,7 +292,8 @@ async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
     assert!(service.children(&format!("{path}/locks")).await?.is_empty(), "rejected contenders must leave the queue");
     assert!(one.is_valid() && two.is_valid());
     drop((one, two));
-    // To change the count, either use a new count while the semaphore is unused or write it to the znode.
+    // The permit count can be changed in two ways: by passing a new count while the semaphore is unused, or by writing
+    // it to the semaphore's znode, as here.
     client.set_data(&path, "3", Version::Any).await?;
     let three = pool(3).acquire_many(3).await?;
     assert!(matches!(pool(2).acquire().await, Err(Error::Invalid(_))));
@@ -305,13 +306,13 @@ async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_one_of_two_concurrent_fixed_counts_wins() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let clients = [service.client().await?, service.client().await?];
     for round in 0..20 {
         let path = service.path(&format!("pool-{round}"));
         let (one, two) = tokio::join!(
-            Semaphore::at(&path, Permits::Fixed(1)).on(&clients[0]).acquire().into_future(),
-            Semaphore::at(&path, Permits::Fixed(2)).on(&clients[1]).acquire().into_future(),
+            Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&clients[0]).acquire().into_future(),
+            Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&clients[1]).acquire().into_future(),
         );
         let permit_count = clients[0].get_data(&path).await?.0;
         assert_eq!(
@@ -327,11 +328,12 @@ async fn only_one_of_two_concurrent_fixed_counts_wins() -> TestResult {
 async fn storing_the_fixed_count_survives_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     for (number, fault) in
-        [Fault::BeforeReply(OpCode::SetData), Fault::BeforeRequest(OpCode::SetData)].into_iter().enumerate()
+        [ProxyFault::BeforeReply(OpCode::SetData), ProxyFault::BeforeRequest(OpCode::SetData)].into_iter().enumerate()
     {
         let path = service.path(&format!("pool-{number}"));
         proxy.inject(fault);
-        let acquire = Semaphore::at(&path, Permits::Fixed(2)).on(&client).acquire().loss_policy(LossPolicy::Expired);
+        let acquire =
+            Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client).acquire().loss_policy(LossPolicy::Expired);
         let permit = soon("acquire succeeds despite a lost reply", acquire.into_future()).await??;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
         assert_eq!(client.get_data(&path).await?.0, "2");
@@ -343,7 +345,7 @@ async fn storing_the_fixed_count_survives_a_lost_reply() -> TestResult {
 #[tokio::test]
 async fn ticket_reports_its_queue_position() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let pool = Semaphore::at(service.path("pool"), Permits::Fixed(2)).on(&client);
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(2)).on(&client);
     let both = pool.acquire_many(2).await?;
     let first = pool.acquire_many(2).payload("host-1").enqueue().await?;
     let (second, third) = (pool.acquire().enqueue().await?, pool.acquire().payload("host-3").enqueue().await?);
@@ -355,7 +357,7 @@ async fn ticket_reports_its_queue_position() -> TestResult {
     let first = soon("the first waiter acquires both permits", first.wait()).await??;
     let holders = pool.holders().await?;
     assert!(holders.len() == 2 && holders.iter().all(|holder| holder.payload == "host-1"));
-    // Dropping the future leaves the queue.
+    // Dropping the future of `wait` removes the contender from the wait queue.
     let mut waiting = Box::pin(third.wait());
     assert!(futures_util::poll!(&mut waiting).is_pending());
     drop(waiting);

@@ -1,31 +1,31 @@
-//! Tests for the guarantees of `Shared`.
+//! Tests for the guarantees of the shared value recipe.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::sync::Arc;
 
 use crate::support::{
-    Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
+    ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::Raw;
-use menagerie_recipes::shared::{Change, Changes, Shared, Versioned};
-use menagerie_recipes::{Error, Parents, ensure_session, with_client};
+use menagerie_recipes::shared::{SharedValue, ValueChange, ValueChangeStream, VersionedValue};
+use menagerie_recipes::{Error, ParentPolicy, ensure_session, with_client};
 use tokio::sync::watch;
 
-async fn next(changes: &mut Changes<i32>) -> TestResult<Result<Change<i32>, Error>> {
+async fn next(changes: &mut ValueChangeStream<i32>) -> TestResult<Result<ValueChange<i32>, Error>> {
     Ok(soon("a change arrives", changes.next()).await?.ok_or("the stream ended")?)
 }
 
-async fn next_value(changes: &mut Changes<i32>) -> TestResult<i32> {
+async fn next_value(changes: &mut ValueChangeStream<i32>) -> TestResult<i32> {
     match next(changes).await?? {
-        Change::Set(versioned) => Ok(versioned.value),
+        ValueChange::Set(versioned) => Ok(versioned.value),
         other => Err(format!("expected a value, not {other:?}").into()),
     }
 }
 
-async fn wait_for_value(receiver: &mut watch::Receiver<Arc<Versioned<i32>>>, value: i32) -> TestResult {
+async fn wait_for_value(receiver: &mut watch::Receiver<Arc<VersionedValue<i32>>>, value: i32) -> TestResult {
     soon("the receiver has the expected value", receiver.wait_for(|versioned| versioned.value == value)).await??;
     Ok(())
 }
@@ -34,13 +34,13 @@ async fn wait_for_value(receiver: &mut watch::Receiver<Arc<Versioned<i32>>>, val
 async fn initial_value_is_written_once_as_the_znode_data() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/value");
-    let required = Shared::open(&path, 1).on(&client).parents(Parents::Require).await;
+    let required = SharedValue::open(&path, 1).on(&client).parents(ParentPolicy::Require).await;
     assert!(matches!(&required, Err(Error::Client(error)) if error.is_no_node()), "{required:?}");
-    let first = Shared::open(&path, 1).on(&client).await?;
-    let second = with_client(client.clone(), async { Shared::open(&path, 2).await }).await?;
+    let first = SharedValue::open(&path, 1).on(&client).await?;
+    let second = with_client(client.clone(), async { SharedValue::open(&path, 2).await }).await?;
     assert_eq!((first.get().await?.value, second.get().await?.value), (1, 1));
     assert_eq!(client.get_data(&path).await?.0, "1");
-    let raw = Shared::open_as(Raw, &path, bytes::Bytes::new()).on(&client).await?;
+    let raw = SharedValue::open_as(Raw, &path, bytes::Bytes::new()).on(&client).await?;
     raw.set(&bytes::Bytes::from_static(b"7")).await?;
     assert_eq!(first.get().await?.value, 7);
     Ok(())
@@ -50,10 +50,10 @@ async fn initial_value_is_written_once_as_the_znode_data() -> TestResult {
 async fn set_if_fails_on_a_stale_revision() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("value");
-    let value = Shared::open(&path, 0).on(&client).await?;
+    let value = SharedValue::open(&path, 0).on(&client).await?;
     let seen = value.get().await?.revision;
     let written = value.set_if(seen, &1).await?.ok_or("`set_if` failed without a competing write")?;
-    assert_eq!(value.get().await?, Versioned { value: 1, revision: written });
+    assert_eq!(value.get().await?, VersionedValue { value: 1, revision: written });
     assert_eq!(value.set_if(seen, &2).await?, None);
     value.set(&3).await?;
     assert_eq!(value.set_if(written, &4).await?, None);
@@ -77,39 +77,39 @@ async fn set_if_reports_the_winner_after_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("value");
-    let ours = Shared::open(&path, 0).on(&client).await?;
-    let theirs = Shared::open(&path, 0).on(&other).await?;
-    for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
-        let seen = ours.get().await?.revision;
+    let own_handle = SharedValue::open(&path, 0).on(&client).await?;
+    let other_handle = SharedValue::open(&path, 0).on(&other).await?;
+    for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
+        let seen = own_handle.get().await?.revision;
         proxy.inject_partition(fault);
         let writing = tokio::spawn({
-            let ours = ours.clone();
-            async move { ours.set_if(seen, &1).await }
+            let own_handle = own_handle.clone();
+            async move { own_handle.set_if(seen, &1).await }
         });
         wait_for_fault(&proxy).await?;
         // Both clients write the same value at the same revision. Exactly one of them must succeed.
-        let they_won = theirs.set_if(seen, &1).await?.is_some();
-        theirs.set(&0).await?;
+        let other_won = other_handle.set_if(seen, &1).await?.is_some();
+        other_handle.set(&0).await?;
         proxy.heal();
-        let we_won = soon("`set_if` returns despite a lost reply", writing).await???.is_some();
-        assert_ne!(we_won, they_won, "{fault:?}");
-        assert_eq!(theirs.get().await?.value, 0, "the write must not be repeated, {fault:?}");
+        let own_won = soon("`set_if` returns despite a lost reply", writing).await???.is_some();
+        assert_ne!(own_won, other_won, "{fault:?}");
+        assert_eq!(other_handle.get().await?.value, 0, "the write must not be repeated, {fault:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bare_write_is_indeterminate_when_another_client_writes_the_same_value() -> TestResult {
+async fn write_without_receipts_is_indeterminate_if_another_client_writes_the_same_value() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("value");
-    let ours = Shared::open(&path, 0).on(&client).without_receipts().await?;
-    let theirs = Shared::open(&path, 0).on(&other).await?;
-    let seen = ours.get().await?.revision;
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
-    let writing = tokio::spawn(async move { ours.set_if(seen, &1).await });
+    let own_handle = SharedValue::open(&path, 0).on(&client).without_receipts().await?;
+    let other_handle = SharedValue::open(&path, 0).on(&other).await?;
+    let seen = own_handle.get().await?.revision;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
+    let writing = tokio::spawn(async move { own_handle.set_if(seen, &1).await });
     wait_for_fault(&proxy).await?;
-    theirs.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?;
+    other_handle.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?;
     proxy.heal();
     let unknown = soon("`set_if` returns", writing).await??;
     assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
@@ -121,7 +121,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("value");
-    let value = Shared::open(&path, 1).on(&client).await?;
+    let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut changes = value.changes();
     assert_eq!(next_value(&mut changes).await?, 1);
     other.set_data(&path, "2", Version::Any).await?;
@@ -143,7 +143,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     proxy.heal();
     assert_eq!(next_value(&mut changes).await?, 4);
     other.delete(&path, Version::Any).await?;
-    assert_eq!(next(&mut changes).await??, Change::Deleted);
+    assert_eq!(next(&mut changes).await??, ValueChange::Deleted);
     let gone = value.get().await;
     assert!(matches!(&gone, Err(Error::Client(error)) if error.is_no_node()), "{gone:?}");
     value.set(&5).await?;
@@ -166,10 +166,10 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
 /// reported it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_receiver_keeps_updating_after_session_expiry() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("value");
-    let value = Shared::open(&path, 1).on(&client).await?;
+    let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut receiver = value.watch().await?;
     for (remote_value, local_value) in [(2, 3), (4, 5)] {
         service.expire(ensure_session(&client).await?.session()).await?;
@@ -191,7 +191,7 @@ async fn a_receiver_keeps_the_last_good_value_and_survives_reconnects() -> TestR
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("value");
-    let value = Shared::open(&path, 1).on(&client).await?;
+    let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut receiver = value.watch().await?;
     assert_eq!(receiver.borrow().value, 1);
     other.set_data(&path, "{", Version::Any).await?;
@@ -217,7 +217,7 @@ async fn a_receiver_keeps_the_last_good_value_and_survives_reconnects() -> TestR
 async fn streams_and_receivers_that_are_dropped_leave_no_watch() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("value");
-    let value = Shared::open(&path, 1).on(&client).await?;
+    let value = SharedValue::open(&path, 1).on(&client).await?;
     let (mut changes, receiver) = (value.changes(), value.watch().await?);
     assert_eq!(next_value(&mut changes).await?, 1);
     eventually("a watch is set", || service.watches(), |count| *count > 0).await?;

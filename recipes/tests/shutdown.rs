@@ -8,15 +8,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Clock, LONG_SESSION_TIMEOUT, Service, TestResult, eventually, soon, start_with_client, start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, eventually, soon, start_with_client,
+    start_with_proxy,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
 use menagerie_core::client::{State, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::election::CandidateRole;
-use menagerie_recipes::master_worker::{Handler, Master, Task, TaskClient, TaskFailure, Worker};
-use menagerie_recipes::partition::Share;
+use menagerie_recipes::master_worker::{AssignedTask, Handler, Master, TaskClient, TaskFailure, Worker};
+use menagerie_recipes::partition::PartitionShareGuard;
 use menagerie_recipes::{Election, LossPolicy, Partition};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -33,8 +34,8 @@ fn shutdown_signal() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Outp
     (stop, wait)
 }
 
-/// Regression test: the only way to stop `run` was to drop it, which cancelled the work and released its items half
-/// processed.
+/// Regression test: the only way to stop a `Partition` member's `run` was to drop it, which cancelled the work and
+/// released its items half processed.
 #[tokio::test]
 async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -46,7 +47,7 @@ async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
         assert!(member.set_items(["red", "blue"]).is_ok(), "`set_items` must work while running");
         assert!(eventually("work starts on both items", both_begin, |begun| *begun == 2).await.is_ok());
     };
-    let work = async |share: Share| {
+    let work = async |share: PartitionShareGuard| {
         begun.fetch_add(1, Ordering::Relaxed);
         share.recalled().await;
         tokio::time::sleep(WIND_DOWN_TIME).await;
@@ -99,8 +100,8 @@ async fn waiting_candidate_leaves_the_queue_on_shutdown() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a disconnected run waited for a server before it checked for shutdown, and restarted its work after
-/// reconnecting.
+/// Regression test: a disconnected `Election::run` waited for a server before it checked for shutdown, and restarted
+/// its work after reconnecting.
 #[tokio::test]
 async fn suspended_leader_shuts_down_without_restarting_its_work() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
@@ -149,7 +150,7 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
     });
     let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client);
     let shares = shares.loss_policy(LossPolicy::Expired).await?;
-    let member = shares.run_until(stopped(), async |share: Share| {
+    let member = shares.run_until(stopped(), async |share: PartitionShareGuard| {
         begin.send(()).ok();
         share.recalled().await;
     });
@@ -161,7 +162,7 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
         }
         proxy.partition().await;
         drop(stop);
-        let clock = Clock::stop()?;
+        let clock = PausedClockGuard::stop()?;
         for _ in 0..1000 {
             clock.advance(LONG_SESSION_TIMEOUT / 100).await;
         }
@@ -199,23 +200,23 @@ struct GatedHandler(mpsc::UnboundedSender<()>, Arc<Semaphore>);
 
 #[async_trait::async_trait]
 impl Handler for GatedHandler {
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         self.0.send(())?;
         self.1.acquire().await?.forget();
         Ok(task.payload().clone())
     }
 }
 
-/// The worker has a free slot for the second task, which arrives after the shutdown signal while the first task is
-/// still running.
+/// On shutdown, a worker finishes its running task and leaves a newly assigned task to another worker, although it has
+/// a free slot.
 #[tokio::test]
 async fn worker_finishes_started_tasks_and_leaves_the_rest_on_shutdown() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let root = service.path("cluster");
     service.create_znode(&root).await?;
-    let ((begin, mut begun), may_end) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
-    let slow = || GatedHandler(begin.clone(), Arc::clone(&may_end));
+    let ((begin, mut begun), gate) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
+    let slow = || GatedHandler(begin.clone(), Arc::clone(&gate));
     let (stop, stopped) = shutdown_signal();
     let worker =
         Worker::new().on(&client).root(&root).name("one").slots(2).handler("slow", slow()).run_until(stopped());
@@ -228,7 +229,7 @@ async fn worker_finishes_started_tasks_and_leaves_the_rest_on_shutdown() -> Test
         let assigned = format!("{root}/assign/one/{}", second.name());
         eventually("the task is assigned", async || Ok(client.exists(&assigned).await?), Option::is_some).await?;
         assert!(tokio::time::timeout(WIND_DOWN_TIME, begun.recv()).await.is_err(), "the second task was started");
-        may_end.add_permits(1);
+        gate.add_permits(1);
         TestResult::Ok((first, second))
     };
     let work = async {
@@ -237,7 +238,7 @@ async fn worker_finishes_started_tasks_and_leaves_the_rest_on_shutdown() -> Test
         ended??;
         assert_eq!(soon("the first task completes", first.into_future()).await??.output, "first");
         assert!(other.get_children(&format!("{root}/workers")).await?.is_empty());
-        may_end.add_permits(1);
+        gate.add_permits(1);
         let next = Worker::new().on(&other).root(&root).name("two").handler("slow", slow());
         tokio::select! {
             ended = next.run() => match ended? {},

@@ -1,4 +1,4 @@
-//! Tests that the streams of all recipes are fused: after they end, they keep returning `None`.
+//! Tests that recipe streams are fused: after they end, they keep returning `None`.
 
 use std::pin::pin;
 
@@ -7,8 +7,8 @@ use futures_util::{Stream, StreamExt};
 use menagerie_recipes::cache::Cache;
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::master_worker::TaskClient;
-use menagerie_recipes::topic::{Start, Topic};
-use menagerie_recipes::{Group, Queue, Shared};
+use menagerie_recipes::topic::{StartPosition, Topic};
+use menagerie_recipes::{Group, Queue, SharedValue};
 
 async fn assert_fused(description: &str, stream: impl Stream) -> TestResult {
     let mut stream = pin!(stream);
@@ -19,15 +19,15 @@ async fn assert_fused(description: &str, stream: impl Stream) -> TestResult {
     Ok(())
 }
 
-/// Regression test: these streams panicked when a `select!` loop polled them after they had ended.
+/// Regression test: recipe streams panicked when a `select!` loop polled them after they had ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn finished_streams_can_be_polled_again() -> TestResult {
     let (service, client) = start_with_client().await?;
     let root = service.path("streams");
     let cache = Cache::<String>::at(&root).on(&client).await?;
     cache.ready().await?;
-    let shared = Shared::open_as(Text, format!("{root}/shared"), String::new()).on(&client).await?;
-    let topic = Topic::<String>::at(format!("{root}/topic")).on(&client).subscribe(Start::Now).await?;
+    let shared = SharedValue::open_as(Text, format!("{root}/shared"), String::new()).on(&client).await?;
+    let topic = Topic::<String>::at(format!("{root}/topic")).on(&client).subscribe(StartPosition::Now).await?;
     let group = Group::at(format!("{root}/group")).on(&client).members().await?;
     let queue = Queue::<String>::at(format!("{root}/queue")).on(&client);
     let task = TaskClient::new().on(&client).root(format!("{root}/tasks")).submit("none", "").await?;

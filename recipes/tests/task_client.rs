@@ -1,6 +1,6 @@
 //! Tests for `TaskClient::submit` when the reply to its create is lost.
 
-use crate::support::{Fault, Service, TestResult, soon, start_with_proxy, wait_for_fault};
+use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy, wait_for_fault};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::TaskClient;
@@ -9,9 +9,11 @@ use menagerie_recipes::master_worker::TaskClient;
 /// outcome. `submit` reported the expiry, and the caller submitted the task a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_is_submitted_once_when_the_session_expires_during_submit() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let root = service.path("cluster");
-    for (round, fault) in [Fault::BeforeReply as fn(OpCode) -> Fault, Fault::BeforeRequest].into_iter().enumerate() {
+    for (round, fault) in
+        [ProxyFault::BeforeReply as fn(OpCode) -> ProxyFault, ProxyFault::BeforeRequest].into_iter().enumerate()
+    {
         let (client, proxy) = service.client_with_proxy().await?;
         let tasks = TaskClient::new().on(&client).root(&root);
         drop(tasks.submit("square", "0").await?);
@@ -40,7 +42,7 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
     let tasks = TaskClient::new().on(&client).root(&root);
     drop(tasks.submit("square", "0").await?);
     service.set_permissions(&format!("{root}/tasks"), "ca").await?;
-    proxy.inject(Fault::BeforeReply(OpCode::Create2));
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     let outcome = soon("`submit` returns", tasks.submit("square", "7")).await?;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{:?}", outcome.err());
     Ok(())

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    Clock, Fault, LONG_SESSION_TIMEOUT, Service, TestResult, WAIT_TIMEOUT, eventually, soon, start_with_client,
-    start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon,
+    start_with_client, start_with_proxy,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -15,7 +15,7 @@ async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     service.create_znode(&service.path("dir")).await?;
     let path = service.path("dir/made");
-    proxy.inject(Fault::BeforeReply(OpCode::Create2));
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
     let error = client.create(&path, "", CreateMode::Persistent).await.err().ok_or("the reply was not dropped")?;
     assert!(error.may_have_applied(), "{error}");
     assert!(!proxy.is_armed());
@@ -45,7 +45,7 @@ async fn expire_ends_the_session_on_server_and_client() -> TestResult {
 
 #[tokio::test]
 async fn lagging_member_serves_stale_reads_until_it_catches_up() -> TestResult {
-    let service = Service::ensemble(3).await?;
+    let service = TestService::ensemble(3).await?;
     let ensemble = service.members().ok_or("no ensemble")?;
     let leader = ensemble.leader().await;
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
@@ -75,8 +75,8 @@ async fn lagging_member_serves_stale_reads_until_it_catches_up() -> TestResult {
     Ok(())
 }
 
-/// Checks the failure messages that a test author sees. The clock is advanced manually, because each failure would
-/// otherwise take 30 seconds.
+/// Checks the failure messages of `assert_no_orphans` and `assert_no_watches`. The clock is advanced manually, because
+/// each assertion would otherwise wait for `WAIT_TIMEOUT` before it fails.
 #[tokio::test]
 async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -104,8 +104,8 @@ async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
 /// Returns the message with which `assertion` fails at its timeout, without waiting in real time. The clock advances
 /// only after each server reply, so that the client does not consider the server dead.
 async fn failure_message(client: &Client, assertion: impl Future<Output = TestResult>) -> TestResult<String> {
-    let clock = Clock::stop()?;
-    let moving = async {
+    let clock = PausedClockGuard::stop()?;
+    let advance_clock = async {
         loop {
             client.exists("/").await?;
             clock.advance(Duration::from_millis(100)).await;
@@ -113,7 +113,7 @@ async fn failure_message(client: &Client, assertion: impl Future<Output = TestRe
     };
     tokio::select! {
         ended = assertion => Ok(ended.err().ok_or("the assertion passed")?.to_string()),
-        stopped = moving => stopped,
+        stopped = advance_clock => stopped,
     }
 }
 
@@ -132,7 +132,7 @@ async fn advancing_the_clock_fires_long_timeouts() -> TestResult {
         _ = &mut wait => return Err("acquired a lock that is held".into()),
         watching = watching => watching?,
     };
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     clock.advance(hour).await;
     assert!(wait.await.is_err());
     drop(clock);
@@ -147,14 +147,14 @@ async fn advancing_the_clock_fires_long_timeouts() -> TestResult {
 #[tokio::test]
 async fn stopped_clock_does_not_auto_advance() -> TestResult {
     let (_service, client) = start_with_client().await?;
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     let began = tokio::time::Instant::now();
     for _ in 0..20 {
         client.sync("/").await?;
     }
     assert_eq!(began.elapsed(), Duration::ZERO);
     drop(clock);
-    // Dropping the `Clock` resumes real time.
+    // Dropping the clock guard resumes real time.
     soon("time passes", tokio::time::sleep(Duration::from_millis(1))).await
 }
 
@@ -163,7 +163,7 @@ async fn partitioned_holder_loses_the_lock_at_its_deadline() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).loss_policy(LossPolicy::Expired).await?;
     proxy.partition().await;
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     assert!(guard.is_valid());
     clock.advance(LONG_SESSION_TIMEOUT).await;
     assert!(!guard.is_valid());
@@ -173,7 +173,7 @@ async fn partitioned_holder_loses_the_lock_at_its_deadline() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
-    assert!(Clock::stop().is_err());
+    assert!(PausedClockGuard::stop().is_err());
     assert!(WAIT_TIMEOUT < LONG_SESSION_TIMEOUT);
     Ok(())
 }

@@ -4,20 +4,20 @@
 use std::time::Duration;
 
 use crate::support::{
-    Fault, TestResult, eventually, expire_while_partitioned, soon, start_with_client, start_with_proxy,
+    ProxyFault, TestResult, eventually, expire_while_partitioned, soon, start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::topic::{Message, Retention, Start, Subscription, Token, Topic};
-use menagerie_recipes::{Error, Parents, with_client};
+use menagerie_recipes::topic::{ResumeToken, RetentionPolicy, StartPosition, Topic, TopicMessage, TopicSubscription};
+use menagerie_recipes::{Error, ParentPolicy, with_client};
 
-async fn next(subscription: &mut Subscription<i32>) -> TestResult<Message<i32>> {
+async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
     Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
 }
 
-async fn read(subscription: &mut Subscription<i32>, count: usize) -> TestResult<Vec<i32>> {
+async fn read(subscription: &mut TopicSubscription<i32>, count: usize) -> TestResult<Vec<i32>> {
     let mut payloads = Vec::new();
     for _ in 0..count {
         payloads.push(next(subscription).await?.payload);
@@ -29,12 +29,12 @@ async fn read(subscription: &mut Subscription<i32>, count: usize) -> TestResult<
 async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
     let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("deep/topic")).on(&client);
-    let mut first = topic.subscribe(Start::Now).await?;
+    let mut first = topic.subscribe(StartPosition::Now).await?;
     for number in 0..100 {
         topic.publish(&number).await?;
     }
-    let mut late = topic.subscribe(Start::Now).await?;
-    let mut all = topic.subscribe(Start::Beginning).await?;
+    let mut late = topic.subscribe(StartPosition::Now).await?;
+    let mut all = topic.subscribe(StartPosition::Beginning).await?;
     topic.publish(&100).await?;
     let expected: Vec<_> = (0..=100).collect();
     assert_eq!(read(&mut first, 101).await?, expected);
@@ -42,17 +42,17 @@ async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
     let last = next(&mut late).await?;
     assert_eq!((last.payload, last.missed), (100, 0));
     // A token survives a round trip through a string, so another process can resume from it.
-    let mut third = topic.subscribe(Start::Beginning).await?;
-    let token: Token = read_to(&mut third, 41).await?.token.to_string().parse()?;
-    let mut resumed = topic.subscribe(Start::Token(token)).await?;
+    let mut third = topic.subscribe(StartPosition::Beginning).await?;
+    let token: ResumeToken = read_to(&mut third, 41).await?.token.to_string().parse()?;
+    let mut resumed = topic.subscribe(StartPosition::Token(token)).await?;
     assert_eq!(read(&mut resumed, 59).await?, expected[42..]);
-    let mut resumed = topic.subscribe(Start::Token(last.token)).await?;
+    let mut resumed = topic.subscribe(StartPosition::Token(last.token)).await?;
     topic.publish(&101).await?;
     assert_eq!(next(&mut resumed).await?.payload, 101);
     Ok(())
 }
 
-async fn read_to(subscription: &mut Subscription<i32>, payload: i32) -> TestResult<Message<i32>> {
+async fn read_to(subscription: &mut TopicSubscription<i32>, payload: i32) -> TestResult<TopicMessage<i32>> {
     loop {
         let message = next(subscription).await?;
         if message.payload == payload {
@@ -64,8 +64,8 @@ async fn read_to(subscription: &mut Subscription<i32>, payload: i32) -> TestResu
 #[tokio::test]
 async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(Retention::Last(3));
-    let mut slow = topic.subscribe(Start::Now).await?;
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(3));
+    let mut slow = topic.subscribe(StartPosition::Now).await?;
     topic.publish(&0).await?;
     let first = next(&mut slow).await?;
     assert_eq!((first.payload, first.missed), (0, 0));
@@ -73,7 +73,7 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
         topic.publish(&number).await?;
     }
     assert_eq!(topic.len().await?, 3);
-    let mut resumed = topic.subscribe(Start::Token(first.token)).await?;
+    let mut resumed = topic.subscribe(StartPosition::Token(first.token)).await?;
     let second = next(&mut resumed).await?;
     assert_eq!((second.payload, second.missed), (8, 7));
     let third = next(&mut resumed).await?;
@@ -85,14 +85,15 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
 #[tokio::test]
 async fn ttl_retention_requires_server_support() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(Retention::For(Duration::from_hours(1)));
+    let topic =
+        Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::For(Duration::from_hours(1)));
     topic.publish(&1).await?;
-    let mut subscription = topic.subscribe(Start::Beginning).await?;
+    let mut subscription = topic.subscribe(StartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
 
     let plain = Server::start().await?;
     let client = Client::connect(plain.connect_string()).await?;
-    let topic = Topic::<i32>::at("/topic").on(&client).retention(Retention::For(Duration::from_hours(1)));
+    let topic = Topic::<i32>::at("/topic").on(&client).retention(RetentionPolicy::For(Duration::from_hours(1)));
     let refused = topic.publish(&1).await;
     assert!(matches!(refused, Err(Error::Unsupported(_))), "{refused:?}");
     assert!(topic.is_empty().await?, "a rejected message was published");
@@ -104,15 +105,16 @@ async fn scenario_18_publish_applies_once_despite_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("topic");
-    let (ours, theirs) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
-    let mut subscription = theirs.subscribe(Start::Now).await?;
-    ours.publish(&0).await?;
-    for (number, fault) in [(1, Fault::BeforeReply(OpCode::Multi)), (2, Fault::BeforeRequest(OpCode::Multi))] {
+    let (own_topic, other_topic) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
+    let mut subscription = other_topic.subscribe(StartPosition::Now).await?;
+    own_topic.publish(&0).await?;
+    for (number, fault) in [(1, ProxyFault::BeforeReply(OpCode::Multi)), (2, ProxyFault::BeforeRequest(OpCode::Multi))]
+    {
         proxy.inject(fault);
-        soon("publish succeeds despite a lost reply", ours.publish(&number)).await??;
+        soon("publish succeeds despite a lost reply", own_topic.publish(&number)).await??;
         assert!(!proxy.is_armed());
     }
-    theirs.publish(&3).await?;
+    other_topic.publish(&3).await?;
     assert_eq!(read(&mut subscription, 4).await?, [0, 1, 2, 3]);
     let receipts = format!("{path}/receipts");
     eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
@@ -125,13 +127,13 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     let other = service.client().await?;
     let path = service.path("topic");
     let messages = format!("{path}/messages");
-    let (ours, theirs) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
-    let mut subscription = ours.subscribe(Start::Beginning).await?;
-    theirs.publish(&1).await?;
+    let (own_topic, other_topic) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
+    let mut subscription = own_topic.subscribe(StartPosition::Beginning).await?;
+    other_topic.publish(&1).await?;
     let first = next(&mut subscription).await?;
     proxy.partition().await;
     for number in 2..50 {
-        theirs.publish(&number).await?;
+        other_topic.publish(&number).await?;
     }
     proxy.heal();
     assert_eq!(read(&mut subscription, 48).await?, (2..50).collect::<Vec<_>>());
@@ -141,10 +143,10 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
         other.delete(&format!("{messages}/{name}"), Version::Any).await?;
     }
     other.delete(&messages, Version::Any).await?;
-    theirs.publish(&50).await?;
-    theirs.publish(&51).await?;
+    other_topic.publish(&50).await?;
+    other_topic.publish(&51).await?;
     assert_eq!(read(&mut subscription, 2).await?, [50, 51]);
-    let mut resumed = ours.subscribe(Start::Token(first.token)).await?;
+    let mut resumed = own_topic.subscribe(StartPosition::Token(first.token)).await?;
     assert_eq!(read(&mut resumed, 2).await?, [50, 51], "a token from the deleted directory must still work");
     // Session expiry ends the subscription.
     expire_while_partitioned(&service, &client, &proxy).await?;
@@ -163,7 +165,7 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
     client.create(&format!("{path}/messages/message-"), "one", CreateMode::PersistentSequential).await?;
     client.create(&format!("{path}/messages/other"), "", CreateMode::Persistent).await?;
     topic.publish(&3).await?;
-    let mut subscription = topic.subscribe(Start::Beginning).await?;
+    let mut subscription = topic.subscribe(StartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
     let bad = soon("the undecodable message is reported", subscription.next()).await?;
     assert!(matches!(bad, Some(Err(Error::Payload { .. }))), "{bad:?}");
@@ -175,10 +177,11 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
 async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("topic");
-    let refused = Topic::<i32>::at(&path).on(&client).parents(Parents::Require).subscribe(Start::Now).await;
+    let refused =
+        Topic::<i32>::at(&path).on(&client).parents(ParentPolicy::Require).subscribe(StartPosition::Now).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let subscription =
-        with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(Start::Now).await }).await?;
+        with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(StartPosition::Now).await }).await?;
     // The subscription's initial read has already set its watch.
     drop(subscription);
     service.assert_no_watches().await?;

@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use crate::support::{
-    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
-    start_with_proxy, wait_for_fault, wait_for_requests,
+    FaultProxy, PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::two_phase::{
-    BoundTwoPhaseTxn, Coordinator, Decision, Participant, TwoPhaseTxn, Vote, VoteOutcome,
+    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseTxn, TwoPhaseTxnHandle, TwoPhaseVote,
+    VoteOutcome,
 };
 use menagerie_recipes::{Error, with_client};
 use tokio::task::JoinHandle;
@@ -22,14 +23,18 @@ const ZERO_TIMEOUT: Duration = Duration::ZERO;
 const MAX_POLLS: usize = 60;
 
 /// Starts a service and returns it with a client and a handle to its transaction directory.
-async fn setup() -> TestResult<(Service, Client, BoundTwoPhaseTxn)> {
+async fn setup() -> TestResult<(TestService, Client, TwoPhaseTxnHandle)> {
     let (service, client) = start_with_client().await?;
     let transactions = TwoPhaseTxn::at(service.path("tx")).on(&client);
     Ok((service, client, transactions))
 }
 
 /// Returns a participant of `tx` for each of `names`.
-async fn join(transactions: &BoundTwoPhaseTxn, tx: &Coordinator, names: &[&str]) -> TestResult<Vec<Participant>> {
+async fn join(
+    transactions: &TwoPhaseTxnHandle,
+    tx: &TwoPhaseCoordinator,
+    names: &[&str],
+) -> TestResult<Vec<TwoPhaseParticipant>> {
     let mut participants = Vec::new();
     for name in names {
         participants.push(transactions.participant(tx.id(), *name).await?);
@@ -37,19 +42,23 @@ async fn join(transactions: &BoundTwoPhaseTxn, tx: &Coordinator, names: &[&str])
     Ok(participants)
 }
 
-async fn vote(participants: &[Participant], vote: Vote) -> TestResult {
+async fn vote(participants: &[TwoPhaseParticipant], vote: TwoPhaseVote) -> TestResult {
     for participant in participants {
         assert_eq!(participant.vote(vote, "test reason").await?, VoteOutcome::Counted);
     }
     Ok(())
 }
 
-fn aborted(reason: &str) -> Decision {
-    Decision::Aborted { reason: reason.to_owned() }
+fn aborted(reason: &str) -> TwoPhaseDecision {
+    TwoPhaseDecision::Aborted { reason: reason.to_owned() }
 }
 
 /// Acknowledges the decision for all `participants`, and checks that the transaction's znodes are removed.
-async fn acknowledge(service: &Service, tx: Coordinator, participants: &[Participant]) -> TestResult {
+async fn acknowledge(
+    service: &TestService,
+    tx: TwoPhaseCoordinator,
+    participants: &[TwoPhaseParticipant],
+) -> TestResult {
     for participant in participants {
         participant.done().await?;
     }
@@ -67,24 +76,24 @@ async fn commits_only_after_all_participants_vote_yes() -> TestResult {
     assert_eq!((found[0].participants.join(""), &found[0].payload[..]), ("abc".to_owned(), &b"order 17"[..]));
     assert_eq!((found.len(), &found[0].decision), (1, &None));
 
-    vote(&participants[..2], Vote::Yes).await?;
+    vote(&participants[..2], TwoPhaseVote::Yes).await?;
     let votes = tx.votes().await?;
-    assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((Vote::Yes, "test reason".to_owned())), None));
+    assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((TwoPhaseVote::Yes, "test reason".to_owned())), None));
     let deciding = tokio::spawn(async move { (tx.decision().await, tx) });
     // A participant cannot acknowledge an undecided transaction.
     assert!(matches!(participants[0].done().await, Err(Error::Invalid(_))));
     let last = async {
         assert_eq!(transactions.unfinished().await?[0].decision, None);
-        vote(&participants[2..], Vote::Yes).await
+        vote(&participants[2..], TwoPhaseVote::Yes).await
     };
-    let observed = try_join_all(participants.iter().map(Participant::decision));
+    let observed = try_join_all(participants.iter().map(TwoPhaseParticipant::decision));
     let (observed, last) = soon("the participants see the decision", async { tokio::join!(observed, last) }).await?;
     last?;
-    assert_eq!(observed?, [Decision::Committed, Decision::Committed, Decision::Committed]);
+    assert_eq!(observed?, [TwoPhaseDecision::Committed, TwoPhaseDecision::Committed, TwoPhaseDecision::Committed]);
     let (decision, tx) = soon("the coordinator decides", deciding).await??;
-    assert_eq!(decision?, Decision::Committed);
-    assert_eq!(transactions.unfinished().await?[0].decision, Some(Decision::Committed));
-    assert_eq!(tx.abort("too late").await?, Decision::Committed);
+    assert_eq!(decision?, TwoPhaseDecision::Committed);
+    assert_eq!(transactions.unfinished().await?[0].decision, Some(TwoPhaseDecision::Committed));
+    assert_eq!(tx.abort("too late").await?, TwoPhaseDecision::Committed);
     acknowledge(&service, tx, &participants).await
 }
 
@@ -93,12 +102,12 @@ async fn single_no_vote_aborts_with_its_reason() -> TestResult {
     let (service, client, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants[..1], Vote::Yes).await?;
-    assert_eq!(participants[1].vote(Vote::No, "no money").await?, VoteOutcome::Counted);
+    vote(&participants[..1], TwoPhaseVote::Yes).await?;
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, VoteOutcome::Counted);
     // A vote cannot be changed, but repeating it is idempotent.
-    let changed = participants[1].vote(Vote::Yes, "").await;
+    let changed = participants[1].vote(TwoPhaseVote::Yes, "").await;
     assert!(matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no")));
-    assert_eq!(participants[1].vote(Vote::No, "still none").await?, VoteOutcome::Counted);
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, VoteOutcome::Counted);
     assert_eq!(soon("the coordinator decides", tx.decision()).await??, aborted("b: no money"));
     assert_eq!(soon("the participant sees the decision", participants[0].decision()).await??, aborted("b: no money"));
     let id = tx.id().to_owned();
@@ -119,7 +128,7 @@ async fn new_coordinator_resumes_after_a_coordinator_crash() -> TestResult {
     let first = service.client().await?;
     let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&first).payload("p").begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     service.expire(&first).await?;
     drop((tx, first));
 
@@ -130,7 +139,7 @@ async fn new_coordinator_resumes_after_a_coordinator_crash() -> TestResult {
     let (decision, observed) =
         soon("the new coordinator decides", async { tokio::join!(successor.decision(), participants[0].decision()) })
             .await?;
-    assert_eq!((decision?, observed?), (Decision::Committed, Decision::Committed));
+    assert_eq!((decision?, observed?), (TwoPhaseDecision::Committed, TwoPhaseDecision::Committed));
     acknowledge(&service, successor, &participants).await
 }
 
@@ -139,7 +148,7 @@ async fn missing_vote_aborts_at_the_timeout() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "dead"]).timeout(ZERO_TIMEOUT).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     assert_eq!(soon("the vote times out", tx.decision()).await??, aborted("no vote in time from dead"));
     // A participant that has not voted does not need to acknowledge.
     acknowledge(&service, tx, &participants).await
@@ -148,11 +157,11 @@ async fn missing_vote_aborts_at_the_timeout() -> TestResult {
 #[tokio::test]
 async fn participant_decides_after_the_timeout() -> TestResult {
     let (service, _, transactions) = setup().await?;
-    for (votes, expected) in [(2, Decision::Committed), (1, aborted("no vote in time from b"))] {
+    for (votes, expected) in [(2, TwoPhaseDecision::Committed), (1, aborted("no vote in time from b"))] {
         // The coordinator never calls `decision`.
         let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
         let participants = join(&transactions, &tx, &["a", "b"]).await?;
-        vote(&participants[..votes], Vote::Yes).await?;
+        vote(&participants[..votes], TwoPhaseVote::Yes).await?;
         assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
         assert_eq!(soon("the other participant sees the decision", participants[1].decision()).await??, expected);
         acknowledge(&service, tx, &participants).await?;
@@ -165,16 +174,17 @@ async fn vote_after_the_decision_is_rejected() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants[..1], Vote::Yes).await?;
+    vote(&participants[..1], TwoPhaseVote::Yes).await?;
     assert_eq!(tx.abort("changed my mind").await?, aborted("changed my mind"));
-    assert_eq!(participants[1].vote(Vote::Yes, "").await?, VoteOutcome::TooLate(aborted("changed my mind")));
+    assert_eq!(participants[1].vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::TooLate(aborted("changed my mind")));
     // A vote that was cast in time still counts when it is repeated after the decision.
-    assert_eq!(participants[0].vote(Vote::Yes, "").await?, VoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
     assert_eq!(tx.votes().await?["b"], None);
     acknowledge(&service, tx, &participants).await
 }
 
-/// Regression test: the vote failed with `BADVERSION` instead of returning the decision.
+/// Regression test: a vote that was repeated after the participant's acknowledgement failed with `BADVERSION` instead
+/// of returning the decision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResult {
     let (service, _, transactions) = setup().await?;
@@ -182,16 +192,16 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     let slow = TwoPhaseTxn::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     // The server rejects the duplicate vote. Partition the client before it can read the reason, until the vote has
     // been acknowledged.
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::GetData));
-    let voting = tokio::spawn(async move { slow.vote(Vote::Yes, "").await });
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+    let voting = tokio::spawn(async move { slow.vote(TwoPhaseVote::Yes, "").await });
     wait_for_fault(&proxy).await?;
-    assert_eq!(tx.decision().await?, Decision::Committed);
+    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     participants[0].done().await?;
     proxy.heal();
-    assert_eq!(soon("the vote returns", voting).await???, VoteOutcome::TooLate(Decision::Committed));
+    assert_eq!(soon("the vote returns", voting).await???, VoteOutcome::TooLate(TwoPhaseDecision::Committed));
     acknowledge(&service, tx, &participants[1..]).await
 }
 
@@ -201,32 +211,33 @@ async fn restarted_participant_recovers_its_vote_and_the_decision() -> TestResul
     let tx = transactions.coordinate(["a"]).payload("p").begin().await?;
     let before = transactions.participant(tx.id(), "a").await?;
     assert_eq!((before.voted(), before.name(), before.id()), (None, "a", tx.id()));
-    assert_eq!(before.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
-    assert_eq!(tx.decision().await?, Decision::Committed);
+    assert_eq!(before.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
+    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     drop(before);
     let back = transactions.participant(tx.id(), "a").await?;
-    assert_eq!((back.voted(), &back.payload()[..]), (Some(Vote::Yes), &b"p"[..]));
-    assert_eq!(back.decision().await?, Decision::Committed);
+    assert_eq!((back.voted(), &back.payload()[..]), (Some(TwoPhaseVote::Yes), &b"p"[..]));
+    assert_eq!(back.decision().await?, TwoPhaseDecision::Committed);
     acknowledge(&service, tx, &[back]).await
 }
 
-/// Loses first the reply and then the request of every write in a transaction. Each write must be applied exactly once.
+/// Runs two-phase commits in which either the reply or the request of each write is lost. Each write must be applied
+/// exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_step_applies_once_despite_lost_replies() -> TestResult {
     let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
-    for fault in [Fault::BeforeReply, Fault::BeforeRequest] {
-        for expected in [Decision::Committed, aborted("b: test reason")] {
+    for fault in [ProxyFault::BeforeReply, ProxyFault::BeforeRequest] {
+        for expected in [TwoPhaseDecision::Committed, aborted("b: test reason")] {
             proxy.inject(fault(OpCode::Multi));
             let tx = soon("`begin` returns", ours.coordinate(["a", "b"]).begin()).await??;
             assert!(!proxy.is_armed());
             assert_eq!(transactions.unfinished().await?.len(), 1, "the transaction must be created once");
 
             let participants = join(&ours, &tx, &["a", "b"]).await?;
-            vote(&participants[..1], Vote::Yes).await?;
+            vote(&participants[..1], TwoPhaseVote::Yes).await?;
             proxy.inject(fault(OpCode::Multi));
-            let choice = if expected.is_committed() { Vote::Yes } else { Vote::No };
+            let choice = if expected.is_committed() { TwoPhaseVote::Yes } else { TwoPhaseVote::No };
             soon("the vote returns", vote(&participants[1..], choice)).await??;
             assert!(!proxy.is_armed());
             other.sync(tx.path()).await?;
@@ -252,14 +263,15 @@ async fn each_step_applies_once_despite_lost_replies() -> TestResult {
     Ok(())
 }
 
-/// The coordinator's commit request is lost, and another coordinator aborts before the first can check the outcome.
+/// A coordinator's commit request is lost, and another coordinator aborts before the first can check the outcome. The
+/// first coordinator must report the abort.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn coordinator_with_a_lost_request_adopts_the_other_decision() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     let other = transactions.resume(&tx).await?;
     assert_eq!(other.abort("by hand").await?, aborted("by hand"));
@@ -278,13 +290,13 @@ async fn concurrent_deciders_agree() -> TestResult {
     for round in 0..ROUNDS {
         let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
         let participants = join(&transactions, &tx, &["a", "b"]).await?;
-        vote(&participants[..1], Vote::Yes).await?;
+        vote(&participants[..1], TwoPhaseVote::Yes).await?;
         let successor = rival.resume(tx.id()).await?;
         // Race the last vote against three deciders: the coordinator, a participant whose timeout has elapsed, and a
         // second coordinator that aborts in even rounds.
         let manual =
             async { if round % 2 == 0 { successor.abort("by hand").await } else { successor.decision().await } };
-        let last = async { participants[1].vote(Vote::Yes, "").await };
+        let last = async { participants[1].vote(TwoPhaseVote::Yes, "").await };
         let (last, ours, theirs, observed) = tokio::join!(last, tx.decision(), manual, participants[0].decision());
         let decision = ours?;
         assert_eq!((&theirs?, &observed?), (&decision, &decision), "round {round}");
@@ -308,7 +320,7 @@ async fn concurrent_acknowledgements_remove_the_transaction() -> TestResult {
     for round in 0..ROUNDS {
         let tx = transactions.coordinate(["a", "b", "c"]).begin().await?;
         let participants = join(&transactions, &tx, &["a", "b", "c"]).await?;
-        vote(&participants, Vote::Yes).await?;
+        vote(&participants, TwoPhaseVote::Yes).await?;
         assert!(tx.decision().await?.is_committed());
         let (a, b, c) = tokio::join!(participants[0].done(), participants[1].done(), participants[2].done());
         a?;
@@ -324,7 +336,7 @@ async fn concurrent_acknowledgements_remove_the_transaction() -> TestResult {
 /// Dropping the `begin` future removes any znodes that it created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_begin_is_rolled_back() -> TestResult {
-    for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
+    for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
         let (service, client, proxy) = start_with_proxy().await?;
         service.create_znode(&service.path("tx")).await?;
         for polls in 1.. {
@@ -337,7 +349,7 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
             eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
                 .await?;
             if let PollOutcome::Ready(tx) = polled {
-                assert!(matches!(tx?.abort("").await?, Decision::Aborted { .. }));
+                assert!(matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. }));
                 break;
             }
         }
@@ -345,19 +357,20 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
     Ok(())
 }
 
-/// The reply to `begin` is lost, a participant votes, and only then is the future dropped.
+/// The reply to `begin` is lost, a participant votes, and only then is the future dropped. The transaction must not be
+/// rolled back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     service.create_znode(&service.path("tx")).await?;
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
     let beginning = tokio::spawn(begin);
     let begun = async || Ok(transactions.unfinished().await?);
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
     let participants = [transactions.participant(&found[0].id, "a").await?];
-    assert_eq!(participants[0].vote(Vote::No, "").await?, VoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, VoteOutcome::Counted);
     beginning.abort();
     assert!(beginning.await.is_err());
     let sent = proxy.request_count(OpCode::Multi);
@@ -371,7 +384,7 @@ async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     acknowledge(&service, successor, &participants).await
 }
 
-/// Cancels every write and every wait for the decision at each await point. Repeating the call must then succeed.
+/// Cancels `vote`, `decision` and `done` at each await point. Repeating the call must then succeed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_operations_can_be_repeated() -> TestResult {
     let (service, _, transactions) = setup().await?;
@@ -381,11 +394,12 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
         let tx = transactions.coordinate(["a", "b"]).begin().await?;
         let participants = join(&transactions, &tx, &["a", "b"]).await?;
         let mut ends = 0;
-        ends += usize::from(is_ready(&poll_times(participants[0].vote(Vote::Yes, ""), polls, WAIT_TIMEOUT).await));
+        ends +=
+            usize::from(is_ready(&poll_times(participants[0].vote(TwoPhaseVote::Yes, ""), polls, WAIT_TIMEOUT).await));
         assert!(!is_ready(&poll_times(participants[0].decision(), polls, Duration::from_millis(20)).await));
-        vote(&participants, Vote::Yes).await?;
+        vote(&participants, TwoPhaseVote::Yes).await?;
         ends += usize::from(is_ready(&poll_times(tx.decision(), polls, WAIT_TIMEOUT).await));
-        assert_eq!(tx.decision().await?, Decision::Committed);
+        assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
         ends += usize::from(is_ready(&poll_times(participants[0].done(), polls, WAIT_TIMEOUT).await));
         participants[0].done().await?;
         ends += usize::from(is_ready(&poll_times(participants[1].done(), polls, WAIT_TIMEOUT).await));
@@ -407,7 +421,7 @@ async fn deleted_participant_znode_aborts_the_transaction() -> TestResult {
     let (service, client, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     client.delete(&format!("{}/b", tx.path()), Version::Any).await?;
     assert_eq!(
         soon("the coordinator decides", tx.decision()).await??,
@@ -416,14 +430,15 @@ async fn deleted_participant_znode_aborts_the_transaction() -> TestResult {
     acknowledge(&service, tx, &participants).await
 }
 
-/// A participant's znode is deleted after the coordinator has read the votes but before it commits.
+/// A participant's znode is deleted after the coordinator has read the votes but before it commits. The transaction
+/// must abort.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn participant_znode_deleted_during_commit_aborts_the_transaction() -> TestResult {
     let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     let path = tx.path().to_owned();
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     other.delete(&format!("{path}/b"), Version::Any).await?;
@@ -433,17 +448,17 @@ async fn participant_znode_deleted_during_commit_aborts_the_transaction() -> Tes
 }
 
 /// Another coordinator decides and all participants acknowledge while the first coordinator is disconnected. No record
-/// of the decision remains.
+/// of the decision remains, so the first coordinator gets `NoNode`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_coordinator_gets_no_node_after_the_transaction_is_removed() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
-    vote(&participants, Vote::Yes).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     let successor = transactions.resume(&tx).await?;
-    assert_eq!(successor.decision().await?, Decision::Committed);
+    assert_eq!(successor.decision().await?, TwoPhaseDecision::Committed);
     acknowledge(&service, successor, &participants).await?;
     proxy.heal();
     let observed = soon("`decision` returns", deciding).await??;
@@ -461,8 +476,8 @@ async fn participating_coordinator_always_learns_the_decision() -> TestResult {
     let tx = ours.coordinate(["a", "coordinator"]).begin().await?;
     let own = join(&ours, &tx, &["coordinator"]).await?;
     let theirs = join(&transactions, &tx, &["a"]).await?;
-    vote(&theirs, Vote::Yes).await?;
-    vote(&own, Vote::Yes).await?;
+    vote(&theirs, TwoPhaseVote::Yes).await?;
+    vote(&own, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     let successor = transactions.resume(&tx).await?;
     assert_eq!(successor.abort("by hand").await?, aborted("by hand"));
@@ -481,7 +496,7 @@ async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult 
     service.create_znode(&service.path("tx")).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let beginning = tokio::spawn(async move { ours.coordinate(["a"]).begin().await });
     let found =
         eventually("the transaction is created", async || Ok(transactions.unfinished().await?), |all| all.len() == 1)
@@ -503,11 +518,11 @@ async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult 
 async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
-        for expected in [Decision::Committed, aborted("by hand")] {
+    for fault in [None, Some(ProxyFault::BeforeReply(OpCode::Multi)), Some(ProxyFault::BeforeRequest(OpCode::Multi))] {
+        for expected in [TwoPhaseDecision::Committed, aborted("by hand")] {
             let tx = transactions.coordinate(["a", "dead", "slow"]).begin().await?;
             let participants = join(&transactions, &tx, &["a", "dead", "slow"]).await?;
-            vote(&participants, Vote::Yes).await?;
+            vote(&participants, TwoPhaseVote::Yes).await?;
             let successor = TwoPhaseTxn::at(service.path("tx")).on(&client).resume(tx.id()).await?;
             // An undecided transaction cannot be forgotten.
             assert!(matches!(successor.forget().await, Err(Error::Invalid(_))));
@@ -533,10 +548,10 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
 /// Spawns `decision` and partitions the coordinator just before its commit request reaches the server. Returns the task
 /// and the transaction id.
 async fn decide_and_partition(
-    proxy: &Proxy,
-    tx: Coordinator,
-) -> TestResult<(JoinHandle<Result<Decision, Error>>, String)> {
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
+    proxy: &FaultProxy,
+    tx: TwoPhaseCoordinator,
+) -> TestResult<(JoinHandle<Result<TwoPhaseDecision, Error>>, String)> {
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
     let id = tx.id().to_owned();
     let deciding = tokio::spawn(async move { tx.decision().await });
     wait_for_fault(proxy).await?;
@@ -570,9 +585,9 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
         assert!(TwoPhaseTxn::unfinished(&path).await?.is_empty());
         let tx = TwoPhaseTxn::coordinate(&path, ["a"]).begin().await?;
         let participant = TwoPhaseTxn::participant(&path, tx.id(), "a").await?;
-        assert_eq!(participant.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
+        assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
         let tx = TwoPhaseTxn::resume(&path, tx.id()).await?;
-        assert_eq!(tx.decision().await?, Decision::Committed);
+        assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
         acknowledge(&service, tx, &[participant]).await
     })
     .await

@@ -1,20 +1,20 @@
-//! Tests for the guarantees of optimistic transactions (`Txn`).
+//! Tests for the guarantees of optimistic transactions (`TxnRunner`).
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::{
-    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
     wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::txn::{Transaction, Txn};
+use menagerie_recipes::txn::{TxnContext, TxnRunner};
 use menagerie_recipes::{Error, with_client};
 
 /// Starts a service with the znodes `a` and `b`, both set to 0. Returns the service, a client and the two paths.
-async fn setup() -> TestResult<(Service, Client, String, String)> {
+async fn setup() -> TestResult<(TestService, Client, String, String)> {
     let (service, client) = start_with_client().await?;
     let (a, b) = (service.path("a"), service.path("b"));
     for path in [&a, &b] {
@@ -24,7 +24,7 @@ async fn setup() -> TestResult<(Service, Client, String, String)> {
     Ok((service, client, a, b))
 }
 
-async fn add(t: &Transaction, path: &str, amount: i64) -> Result<i64, Error> {
+async fn add(t: &TxnContext, path: &str, amount: i64) -> Result<i64, Error> {
     let sum = t.get::<i64>(path).await?.unwrap_or(0) + amount;
     t.set(path, &sum)?;
     Ok(sum)
@@ -35,8 +35,8 @@ async fn number(client: &Client, path: &str) -> TestResult<i64> {
     Ok(std::str::from_utf8(&client.get_data(path).await?.0)?.parse()?)
 }
 
-fn transactions(service: &Service, client: &Client) -> Txn {
-    Txn::new().on(client).witnesses(service.path("witnesses"))
+fn transactions(service: &TestService, client: &Client) -> TxnRunner {
+    TxnRunner::new().on(client).witnesses(service.path("witnesses"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,13 +71,14 @@ async fn concurrent_transactions_lose_no_updates() -> TestResult {
     Ok(())
 }
 
-/// After a lost reply, a naive retry would see its own write as a conflict and add a second time.
+/// A transaction must commit only once when the reply is lost. A naive retry would see its own write as a conflict and
+/// add a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResult {
     let (service, other, a, _) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
-    let add_one = |transactions: Txn| {
+    let add_one = |transactions: TxnRunner| {
         let a = a.clone();
         async move {
             transactions
@@ -89,7 +90,7 @@ async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResu
         }
     };
     for (round, fault) in
-        [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
+        [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
     {
         proxy.inject(fault);
         let before = round as i64;
@@ -99,7 +100,7 @@ async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResu
     }
     // Lose several replies while another client writes the same value. Mistaking that write for this client's own would
     // lose an addition.
-    proxy.inject_all([Fault::BeforeReply(OpCode::Multi), Fault::BeforeReply(OpCode::Sync)]);
+    proxy.inject_all([ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeReply(OpCode::Sync)]);
     let (ours, theirs) = tokio::join!(add_one(transactions), add_one(self::transactions(&service, &other)),);
     ours?;
     theirs?;
@@ -108,16 +109,17 @@ async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResu
     Ok(())
 }
 
-/// The reply to the commit is lost, and the session expires before the client can check the outcome.
+/// The outcome is indeterminate if the reply to the commit is lost and the session expires before the client can check
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
     let (service, other, a, _) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
-    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let (path, session) = (a.clone(), client.session());
     let adding = tokio::spawn(async move {
-        let work = |t: Transaction| {
+        let work = |t: TxnContext| {
             let path = path.clone();
             async move { add(&t, &path, 1).await }
         };
@@ -129,10 +131,7 @@ async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
     service.expire(session).await?;
     proxy.heal();
     let outcome = soon("the transaction returns", adding).await??;
-    assert!(
-        matches!(&outcome, Err(Error::Indeterminate { detail: message, .. }) if message.contains(&a)),
-        "{outcome:?}"
-    );
+    assert!(matches!(&outcome, Err(Error::Indeterminate { detail, .. }) if detail.contains(&a)), "{outcome:?}");
     assert!(number(&other, &a).await? <= 1);
     Ok(())
 }
@@ -222,7 +221,7 @@ async fn transaction_reads_its_own_writes_and_is_unusable_after_commit() -> Test
     let (client, a, b) = (&client, &a, &b);
     let child = &format!("{b}/child");
     let kept = with_client(client.clone(), async {
-        Txn::new()
+        TxnRunner::new()
             .witnesses(service.path("witnesses"))
             .run(|t| async move {
                 t.write(a, "written")?;
@@ -283,7 +282,7 @@ async fn transaction_fails_after_the_maximum_attempts() -> TestResult {
 async fn missing_chroot_reads_as_missing_znodes() -> TestResult {
     let (service, client, a, _) = setup().await?;
     let chrooted = client.chroot(&format!("{a}/app"))?;
-    let transactions = Txn::new().on(&chrooted).witnesses("/witnesses");
+    let transactions = TxnRunner::new().on(&chrooted).witnesses("/witnesses");
     let read =
         soon("the transaction returns", transactions.run(|t| async move { t.get::<i64>("/x/y").await })).await??;
     assert_eq!(read, None);
@@ -293,7 +292,7 @@ async fn missing_chroot_reads_as_missing_znodes() -> TestResult {
     Ok(())
 }
 
-/// Another client deletes the witness znode that the session keeps for its next commit.
+/// A transaction must still commit after the witness znode that its session keeps for the next commit has been deleted.
 #[tokio::test]
 async fn deleted_witness_is_recreated() -> TestResult {
     let (service, client, a, _) = setup().await?;
@@ -330,6 +329,6 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
     }
     // By default, a transaction uses the ambient client and the default witness directory.
     let a = &a;
-    with_client(client.clone(), Txn::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
+    with_client(client.clone(), TxnRunner::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
     Ok(())
 }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::replica::{
-    ConnId, EventSink, Input, Output, Replica, ReplicaConfig, Request, SharedState, Timestamp,
+    ConnId, EventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState,
+    Timestamp,
 };
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
-use menagerie_core::wire::{Acl, EventKind, Id, OpCode};
+use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType};
 
-use super::{Operation, state};
+use super::{BenchFn, state};
 use crate::zab_network::TestNetwork;
 
 const NOW: Timestamp = Timestamp { monotonic_ms: 0, wall_ms: 1 };
@@ -21,7 +22,7 @@ const NOW: Timestamp = Timestamp { monotonic_ms: 0, wall_ms: 1 };
 struct NullSink;
 
 impl EventSink for NullSink {
-    fn deliver(&self, _: EventKind, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         black_box(frame);
     }
 
@@ -36,19 +37,19 @@ fn drain_outputs(replica: &mut Replica) -> Option<i64> {
     let mut session = None;
     while let Some(output) = replica.poll_output() {
         match output {
-            Output::Persist { ticket, .. } => replica.handle(NOW, Input::Persisted { through: ticket }),
-            Output::Connected { response, .. } => session = Some(response.session_id),
+            ReplicaOutput::Persist { seq, .. } => replica.handle(NOW, ReplicaInput::Persisted { through: seq }),
+            ReplicaOutput::Connected { response, .. } => session = Some(response.session_id),
             _ => {}
         }
     }
     session
 }
 
-pub(super) fn standalone_set_data(znodes: usize) -> Operation {
-    let shared = Arc::new(SharedState::new(state::tree(znodes), BTreeMap::new(), Box::new(NullSink)));
+pub(super) fn standalone_set_data(znodes: usize) -> BenchFn {
+    let shared = Arc::new(SharedReplicaState::new(state::tree(znodes), BTreeMap::new(), Box::new(NullSink)));
     let mut replica = Replica::new(ReplicaConfig::new(1), shared, NOW);
     let request = ConnectRequest { timeout_ms: 30_000, ..ConnectRequest::default() };
-    replica.handle(NOW, Input::Connect { conn: 1, request });
+    replica.handle(NOW, ReplicaInput::Connect { conn: 1, request });
     let session = drain_outputs(&mut replica).unwrap();
     let ids: Arc<[Id]> = [Id::new("ip", "127.0.0.1")].into();
     let set = |path| SetDataRequest { path, data: Some(Bytes::from_static(b"y")), version: -1 };
@@ -57,13 +58,13 @@ pub(super) fn standalone_set_data(znodes: usize) -> Operation {
     Box::new(move || {
         xid = (xid + 1) % state::WORKING_SET as i32;
         let body = bodies[xid as usize].clone();
-        let request = Request { conn: 1, session, ids: ids.clone(), xid, op: OpCode::SetData, body };
-        replica.handle(NOW, Input::Request(request));
+        let request = ReplicaRequest { conn: 1, session, ids: ids.clone(), xid, op: OpCode::SetData, body };
+        replica.handle(NOW, ReplicaInput::Request(request));
         drain_outputs(&mut replica);
     })
 }
 
-pub(super) fn commit_proposal() -> Operation {
+pub(super) fn commit_proposal() -> BenchFn {
     let mut net = TestNetwork::with_voters(3, 1);
     net.settle();
     while net.leader().is_none() {

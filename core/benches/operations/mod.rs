@@ -8,13 +8,13 @@ mod state;
 mod storage;
 
 /// An operation that the harness calls repeatedly.
-pub(crate) type Operation = Box<dyn FnMut()>;
+pub(crate) type BenchFn = Box<dyn FnMut()>;
 
 /// A named benchmark.
 pub(crate) struct Benchmark {
     pub(crate) name: &'static str,
     /// Builds the operation and its input. This setup is not measured.
-    pub(crate) prepare: fn() -> Operation,
+    pub(crate) prepare: fn() -> BenchFn,
     /// The number of runs when counting instructions. High enough to amortize occasional costs such as buffer growth.
     #[allow(dead_code, reason = "criterion chooses its own iteration count")]
     pub(crate) iterations: u32,
@@ -25,7 +25,7 @@ pub(crate) struct Benchmark {
 pub(crate) struct ScalingBenchmark {
     pub(crate) name: &'static str,
     pub(crate) sizes: &'static [usize],
-    pub(crate) prepare: fn(usize) -> Operation,
+    pub(crate) prepare: fn(usize) -> BenchFn,
 }
 
 #[allow(dead_code, reason = "used only by the criterion benchmark")]

@@ -4,12 +4,12 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use menagerie_core::state::session::SessionTracker;
-use menagerie_core::state::tree::{DataTree, Outcome};
-use menagerie_core::state::watch::{OneShotKind, WatchTable};
+use menagerie_core::state::tree::{DataTree, TxnOutcome};
+use menagerie_core::state::watch::{OneShotWatchKind, WatchTable};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
 
-use super::Operation;
+use super::BenchFn;
 
 /// The number of paths that an operation cycles through. Consecutive paths are `STRIDE` znodes apart.
 pub(super) const WORKING_SET: usize = 1000;
@@ -30,7 +30,7 @@ pub(super) fn tree(znodes: usize) -> DataTree {
         let data = Some(Bytes::from_static(&[b'x'; 100]));
         let create = CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 };
         let outcome = tree.apply(&header(tree.last_zxid().next()), &Txn::Create(true, create), &mut Vec::new());
-        assert!(!matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
+        assert!(!matches!(outcome, TxnOutcome::Failed(_)), "{outcome:?}");
     }
     tree
 }
@@ -44,7 +44,7 @@ pub(super) fn paths(znodes: usize) -> impl Iterator<Item = String> {
     (0..WORKING_SET).map(move |number| path(number * STRIDE % znodes))
 }
 
-pub(super) fn read(znodes: usize) -> Operation {
+pub(super) fn read(znodes: usize) -> BenchFn {
     let (tree, paths) = (tree(znodes), paths(znodes).collect::<Vec<_>>());
     let mut next = 0;
     Box::new(move || {
@@ -54,7 +54,7 @@ pub(super) fn read(znodes: usize) -> Operation {
     })
 }
 
-pub(super) fn apply() -> Operation {
+pub(super) fn apply() -> BenchFn {
     let (mut tree, mut changes) = (tree(ZNODES), Vec::new());
     let set = |path| Txn::SetData { path, data: Some(Bytes::from_static(&[b'y'; 100])), version: 1 };
     let sets: Vec<Txn> = paths(ZNODES).map(set).collect();
@@ -66,16 +66,16 @@ pub(super) fn apply() -> Operation {
     })
 }
 
-pub(super) fn trigger(others: usize) -> Operation {
+pub(super) fn trigger(others: usize) -> BenchFn {
     let mut watches = WatchTable::default();
     for number in 0..others {
-        watches.add(OneShotKind::Data, &path(number), number as u64 % 100).unwrap();
+        watches.add(OneShotWatchKind::Data, &path(number), number as u64 % 100).unwrap();
     }
     let paths: Vec<String> = paths(ZNODES).collect();
     let mut next = 0;
     Box::new(move || {
         next = (next + 1) % paths.len();
-        watches.add(OneShotKind::Data, &paths[next], 7).unwrap();
+        watches.add(OneShotWatchKind::Data, &paths[next], 7).unwrap();
         watches.data_changed(&paths[next], &mut |watchers, event| {
             black_box((watchers, event));
         });
@@ -83,7 +83,7 @@ pub(super) fn trigger(others: usize) -> Operation {
 }
 
 /// Touches the sessions in turn, each once per 10 s of simulated time.
-pub(super) fn touch(sessions: usize) -> Operation {
+pub(super) fn touch(sessions: usize) -> BenchFn {
     let (mut tracker, mut touches) = (SessionTracker::new(2000), 0);
     for id in 0..sessions {
         tracker.open(id as i64, 30_000, 0);

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions, WrittenSnapshot};
-use menagerie_core::storage::{Disk, LogOptions, MemDisk, SnapshotFile, TxnLog};
+use menagerie_core::storage::{Disk, MemDisk, SnapshotFile, TxnLog, TxnLogOptions};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
 
-use super::{Operation, state};
+use super::{BenchFn, state};
 
 const DIRECTORY: &str = "/version-2";
 
@@ -24,12 +24,12 @@ fn disk() -> MemDisk {
 }
 
 /// Appends 100 transactions and syncs. Each run opens a new log so that memory use stays bounded.
-pub(super) fn append() -> Operation {
+pub(super) fn append() -> BenchFn {
     let data = Some(Bytes::from_static(&[b'x'; 100]));
     let txn = Txn::SetData { path: state::path(1), data, version: 1 };
     let entry = TxnRecord { header: TxnHeader::default(), txn, digest: None }.to_bytes();
     Box::new(move || {
-        let options = LogOptions { pre_alloc_bytes: 0, ..LogOptions::default() };
+        let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
         let mut log = TxnLog::open(Arc::new(disk()), DIRECTORY, options);
         for zxid in 1..=100 {
             log.append(Zxid(zxid), black_box(&entry)).unwrap();
@@ -43,14 +43,14 @@ fn write(disk: &MemDisk, tree: &DataTree) -> WrittenSnapshot {
     snapshot::write(disk, Path::new(DIRECTORY), cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap()
 }
 
-pub(super) fn write_snapshot() -> Operation {
+pub(super) fn write_snapshot() -> BenchFn {
     let tree = state::tree(state::ZNODES);
     Box::new(move || {
         black_box(write(&disk(), &tree));
     })
 }
 
-pub(super) fn load_snapshot() -> Operation {
+pub(super) fn load_snapshot() -> BenchFn {
     let disk = disk();
     let file = SnapshotFile::from_path(&write(&disk, &state::tree(state::ZNODES)).path).unwrap();
     Box::new(move || {

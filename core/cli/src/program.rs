@@ -11,7 +11,7 @@ use sd_notify::NotifyState;
 use tracing::{error, info, warn};
 
 use crate::logging::{self, LogFormat};
-use crate::signals::Signals;
+use crate::signals::SignalReceiver;
 use crate::{backup, bench, image, migrate, offline, shell, status};
 
 /// Exit code for an unexpected failure, such as being unable to start the runtime.
@@ -29,11 +29,11 @@ struct Cli {
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
     log_format: LogFormat,
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum CliCommand {
     /// Run a server
     #[command(after_long_help = SERVER_HELP)]
     Server {
@@ -57,7 +57,7 @@ enum Command {
     /// Save a running server's data to a file
     Backup(backup::BackupOptions),
     /// Restore a backup into a server's empty data directory
-    Restore(backup::RestoreOptions),
+    Restore(backup::RestoreCommandOptions),
     /// Inspect, verify and repair transaction logs, without a server
     #[command(subcommand)]
     Log(offline::LogCommand),
@@ -77,7 +77,8 @@ enum Command {
 const ABOUT: &str = "A ZooKeeper-compatible coordination service, with a shell and tools";
 
 const AFTER_HELP: &str = "\
-Run `menagerie help <COMMAND>` for details. MENAGERIE_LOG sets the log filter, such as `debug` or `menagerie_core::server=trace`.";
+Run `menagerie help <COMMAND>` for details. MENAGERIE_LOG sets the log filter, \
+such as `debug` or `menagerie_core::server=trace`.";
 
 const SERVER_HELP: &str = "\
 With no arguments, runs a development server that listens on 127.0.0.1:2181 and keeps its data in ./menagerie-data.
@@ -96,41 +97,41 @@ pub fn run() -> ExitCode {
     let Cli { log_format, command } = Cli::parse_from(shell::accept_single_dashes(std::env::args_os()));
     // Load the server configuration before setting up logging, because it determines where the audit log goes. The
     // other subcommands print their own output and log only errors.
-    let (config, default) = match &command {
-        Command::Server { from_env: true, .. } => (image::configure(), image::log_level()),
-        Command::Server { args, .. } => (ServerConfig::from_args_and_flags(args, &image::jvm_flags()), "info"),
+    let (config, default_filter) = match &command {
+        CliCommand::Server { from_env: true, .. } => (image::configure(), image::log_level()),
+        CliCommand::Server { args, .. } => (ServerConfig::from_args_and_flags(args, &image::jvm_flags()), "info"),
         _ => (Ok(ServerConfig::default()), "error"),
     };
     let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
-    if let Err(error) = logging::set_up(log_format, default, audit) {
+    if let Err(error) = logging::set_up(log_format, default_filter, audit) {
         error!("{error}");
         return EXIT_CONFIGURATION.into();
     }
-    let entered = match (&command, &config) {
-        (Command::Cli(options), _) => options.kerberos_environment().ensure_set(),
-        (Command::Server { .. }, Ok(config)) => config.kerberos_environment().ensure_set(),
+    let kerberos_setup = match (&command, &config) {
+        (CliCommand::Cli(options), _) => options.kerberos_environment().ensure_set(),
+        (CliCommand::Server { .. }, Ok(config)) => config.kerberos_environment().ensure_set(),
         _ => Ok(()),
     };
-    if let Err(error) = entered {
+    if let Err(error) = kerberos_setup {
         error!(%error, "cannot re-execute the process with the Kerberos environment variables");
         return EXIT_UNEXPECTED.into();
     }
     match command {
-        Command::Server { args, from_env } => match config {
+        CliCommand::Server { args, from_env } => match config {
             Ok(config) => block_on(serve(args.is_empty() && !from_env, config)),
             Err(error) => log_fatal_error(&error.into()).into(),
         },
-        Command::Status(options) => block_on(status::status(&options)),
-        Command::Health(options) => block_on(status::health(&options)),
-        Command::Cli(options) => block_on(shell::run(options)),
-        Command::Bench(options) => block_on(bench::run(&options)),
-        Command::Migrate(options) => block_on(migrate::run(options)),
-        Command::Backup(options) => block_on(backup::run_backup(options)),
-        Command::Restore(options) => backup::run_restore(&options, &image::jvm_flags()).into(),
-        Command::Log(command) => offline::run_log(&command).into(),
-        Command::Snapshot(command) => offline::run_snapshot(&command).into(),
-        Command::Completions { shell } => write_exit_code(print_completions(shell)),
-        Command::Man { directory } => write_exit_code(clap_mangen::generate_to(Cli::command(), directory)),
+        CliCommand::Status(options) => block_on(status::status(&options)),
+        CliCommand::Health(options) => block_on(status::health(&options)),
+        CliCommand::Cli(options) => block_on(shell::run(options)),
+        CliCommand::Bench(options) => block_on(bench::run(&options)),
+        CliCommand::Migrate(options) => block_on(migrate::run(options)),
+        CliCommand::Backup(options) => block_on(backup::run_backup(options)),
+        CliCommand::Restore(options) => backup::run_restore(&options, &image::jvm_flags()).into(),
+        CliCommand::Log(command) => offline::run_log(&command).into(),
+        CliCommand::Snapshot(command) => offline::run_snapshot(&command).into(),
+        CliCommand::Completions { shell } => write_exit_code(print_completions(shell)),
+        CliCommand::Man { directory } => write_exit_code(clap_mangen::generate_to(Cli::command(), directory)),
     }
 }
 
@@ -154,7 +155,7 @@ async fn serve(is_development: bool, config: ServerConfig) -> u8 {
         info!("no configuration given: this is a development server on 127.0.0.1:2181, its data in ./menagerie-data");
     }
     // Without handlers, a process that runs as PID 1 in a container would ignore these signals.
-    let (mut first, mut second) = match (Signals::install(), Signals::install()) {
+    let (mut first, mut second) = match (SignalReceiver::install(), SignalReceiver::install()) {
         (Ok(first), Ok(second)) => (first, second),
         (Err(error), _) | (_, Err(error)) => {
             error!(%error, "cannot install signal handlers");

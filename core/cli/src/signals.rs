@@ -8,13 +8,13 @@ use tokio::time::Instant;
 
 /// Receives and counts SIGINT and SIGTERM. The default value has no handlers and never receives a signal.
 #[derive(Default)]
-pub(crate) struct Signals {
+pub(crate) struct SignalReceiver {
     handlers: Option<[Signal; 2]>,
     count: u32,
     last_counted: Option<Instant>,
 }
 
-impl Signals {
+impl SignalReceiver {
     /// Installs the handlers. From then on, these signals no longer terminate the process.
     pub(crate) fn install() -> io::Result<Self> {
         let handlers = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];

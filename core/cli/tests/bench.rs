@@ -243,8 +243,8 @@ async fn failed_requests_are_counted_and_set_the_exit_code() {
 async fn interrupt_during_setup_cleans_up() {
     let server = Server::start().await.unwrap();
     let pid = std::process::id();
-    let making = ["get --keys 50000000".to_owned(), format!("--znodes 50000000 --server-pid {pid}")];
-    for args in making {
+    let setups = ["get --keys 50000000".to_owned(), format!("--znodes 50000000 --server-pid {pid}")];
+    for args in setups {
         let client = Client::connect(server.connect_string()).await.unwrap();
         let running = BenchProcess::start(&server.connect_string(), &args);
         wait_for_bench_znodes(&client).await;

@@ -19,7 +19,7 @@ use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, GetDataResponse,
-    MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnly, PathRequest, PathVersion, ReconfigRequest,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest,
     ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent, WatchesRequest,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
@@ -87,8 +87,8 @@ fn corpus_seeds_match_the_test_vectors() {
     }
 }
 
-/// The first bytes of a connection select either the client protocol or a four-letter word. These inputs are invalid or
-/// ambiguous.
+/// Invalid or ambiguous bytes on a new connection, where the server expects either the client protocol or a four-letter
+/// word, must not disturb another session.
 #[tokio::test(flavor = "multi_thread")]
 async fn corpus_inputs_on_a_socket_do_not_affect_other_clients() {
     let server = Server::start().await.unwrap();
@@ -172,10 +172,16 @@ fn mutate(inputs: &[(PathBuf, Vec<u8>)], rng: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
-/// SASL login messages as ZooKeeper 3.8.0 sends them, and a JAAS file.
-const SASL_RESPONSE: &str = r#"charset=utf-8,username="bob",realm="zk-sasl-md5",nonce="nonce",nc=00000001,cnonce="D3Zj",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=dafd096da6ce23e82966414a4a6d692d,qop=auth,authzid="bob""#;
+/// A SASL `DIGEST-MD5` response as ZooKeeper 3.8.0 sends it. This and the next three constants seed the `logins`
+/// target.
+const SASL_RESPONSE: &str = concat!(
+    r#"charset=utf-8,username="bob",realm="zk-sasl-md5",nonce="nonce",nc=00000001,cnonce="D3Zj","#,
+    r#"digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,"#,
+    r#"response=dafd096da6ce23e82966414a4a6d692d,qop=auth,authzid="bob""#,
+);
 const CHALLENGE: &str = r#"realm="zk-sasl-md5",nonce="E2aY43GDU9ifdxSyNhcL",charset=utf-8,algorithm=md5-sess"#;
-const JAAS: &str = "Server { // users\n a.DigestLoginModule required user_bob=\"b\\\"s\";\n};\nClient { a.DigestLoginModule required username=\"bob\" password=\"x\"; };";
+const JAAS: &str = "Server { // users\n a.DigestLoginModule required user_bob=\"b\\\"s\";\n};\n\
+    Client { a.DigestLoginModule required username=\"bob\" password=\"x\"; };";
 const LOGIN_PACKET: &[u8] = b"\x5f\x24\x35\x01\x35\x01\xed\xcc\0\0\0\x01\0\0\0\x04rspa";
 
 /// Returns the seed inputs for the target `name`.
@@ -229,7 +235,7 @@ weight.1=1
 4lw.commands.whitelist=*
 ";
 
-/// Returns a stream of request frames that covers the opcodes, optionally preceded by a connect request.
+/// Returns a stream of request frames that covers most opcodes, optionally preceded by a connect request.
 fn requests(with_connect: bool) -> Vec<u8> {
     let mut out = BytesMut::new();
     if with_connect {
@@ -264,7 +270,7 @@ fn requests(with_connect: bool) -> Vec<u8> {
         add_request(op, &|out| PathRequest { path: path.clone(), watch: true }.encode(out));
     }
     for op in [OpCode::GetAcl, OpCode::Sync, OpCode::GetAllChildrenNumber, OpCode::GetEphemerals] {
-        add_request(op, &|out| PathOnly { path: path.clone() }.encode(out));
+        add_request(op, &|out| PathRecord { path: path.clone() }.encode(out));
     }
     add_request(OpCode::Multi, &|out| multi_request().encode(out));
     add_request(OpCode::MultiRead, &|out| {
@@ -284,7 +290,7 @@ fn requests(with_connect: bool) -> Vec<u8> {
     add_request(OpCode::Reconfig, &|out| {
         ReconfigRequest { joining: Some("server.1=a".into()), ..Default::default() }.encode(out);
     });
-    add_request(OpCode::Delete, &|out| PathVersion { path: path.clone(), version: -1 }.encode(out));
+    add_request(OpCode::Delete, &|out| PathVersionRequest { path: path.clone(), version: -1 }.encode(out));
     add_request(OpCode::Ping, &|_| {});
     add_request(OpCode::WhoAmI, &|_| {});
     out.to_vec()
@@ -309,7 +315,7 @@ fn replies() -> Vec<u8> {
 }
 
 fn multi_request() -> MultiRequest {
-    let version = PathVersion { path: "/a".into(), version: -1 };
+    let version = PathVersionRequest { path: "/a".into(), version: -1 };
     let set = SetDataRequest { path: "/a".into(), data: Some(Bytes::from_static(b"m")), version: 0 };
     MultiRequest { ops: vec![MultiOp::Check(version.clone()), MultiOp::SetData(set), MultiOp::Delete(version)] }
 }

@@ -55,7 +55,8 @@ async fn output_matches_the_transcripts() {
     assert!(stale.is_empty(), "{}", stale.join("\n"));
 }
 
-/// The input is larger than a pipe buffer, so writing it fails when the program exits without reading it.
+/// The harness must tolerate a broken pipe. The input is larger than a pipe buffer, so writing it fails when the
+/// program exits without reading it.
 #[test]
 fn unread_stdin_does_not_fail_the_harness() {
     let printed = run(&["frobnicate".to_owned()], &"ls /\n".repeat(1 << 16));
@@ -90,8 +91,8 @@ fn replay(transcript: &str, variables: &[(&str, String)]) -> String {
 fn run(words: &[String], input: &str) -> String {
     let mut command = menagerie();
     // Send both streams to one file to preserve the order of their lines.
-    let mut screen = tempfile::tempfile().unwrap();
-    command.stdout(screen.try_clone().unwrap()).stderr(screen.try_clone().unwrap());
+    let mut output_file = tempfile::tempfile().unwrap();
+    command.stdout(output_file.try_clone().unwrap()).stderr(output_file.try_clone().unwrap());
     command.args(words).stdin(Stdio::piped());
     let mut child = command.spawn().unwrap();
     match child.stdin.take().unwrap().write_all(input.as_bytes()) {
@@ -101,8 +102,8 @@ fn run(words: &[String], input: &str) -> String {
     }
     let status = child.wait().unwrap();
     let mut text = String::new();
-    screen.rewind().unwrap();
-    screen.read_to_string(&mut text).unwrap();
+    output_file.rewind().unwrap();
+    output_file.read_to_string(&mut text).unwrap();
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }

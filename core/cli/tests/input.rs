@@ -97,7 +97,7 @@ async fn history_hides_credentials() {
     assert!(text.contains("0 - addauth ***\n1 - addauth ***\n2 - redo 0\n") && !text.contains("secret"), "{text}");
 }
 
-/// Each znode's children are listed before its ACL is replaced.
+/// `setAcl -R` must list a znode's children before it replaces the ACL, which may deny reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn recursive_set_acl_can_remove_read_permission() {
     let server = Server::start().await.unwrap();

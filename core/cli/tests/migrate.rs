@@ -22,12 +22,12 @@ fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str) {
     let mut word = [0; 4];
     stream.read_exact(&mut word).unwrap();
     let version = "3.9.5-menagerie-0.1.0";
-    let (mode, leads) = if id == 3 { ("leader", "zk_synced_followers\t2\n") } else { ("follower", "") };
+    let (mode, leader_metrics) = if id == 3 { ("leader", "zk_synced_followers\t2\n") } else { ("follower", "") };
     let text = match &word {
         b"srvr" => {
             format!("Zookeeper version: {version}, built on x\nOutstanding: 0\nZxid: 0x100000007\nMode: {mode}\n")
         }
-        b"mntr" => format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leads}"),
+        b"mntr" => format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leader_metrics}"),
         b"conf" => format!("serverId={id}\nmembership: \n{list}version=0"),
         _ => String::new(),
     };
@@ -41,7 +41,7 @@ fn write_snapshot(directory: &Path) {
     snapshot::write(&disk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
 }
 
-/// Regression test: `migrate` exited silently and left the member stopped.
+/// Regression test: on a signal during a step, `migrate` exited silently and left the member stopped.
 #[test]
 fn signal_during_a_step_prints_rollback_instructions() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {

@@ -10,7 +10,7 @@ use menagerie_core::embedded::Server;
 
 use crate::program::{menagerie, stderr};
 
-/// The minimum session timeout of the servers in these tests.
+/// The session timeout that the shell requests. It is the minimum that the servers in these tests allow.
 const TIMEOUT_MS: &str = "1000";
 
 async fn start(port: u16) -> Server {
@@ -33,7 +33,7 @@ fn script(hosts: &str, flags: &[&str]) -> Child {
     child
 }
 
-/// Regression test: the shell waited forever and printed nothing.
+/// Regression test: when the servers went down during a script, the shell waited forever and printed nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_are_down() {
     let server = start(0).await;

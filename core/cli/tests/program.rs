@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Environment variables that affect the program's behavior or output.
+/// Environment variables that are removed before the program starts, because they affect its behavior or output.
 const VARIABLES: [&str; 7] = [
     "COLUMNS",
     "MENAGERIE_CONNECT",

@@ -10,14 +10,14 @@ use menagerie_core::wire::CreateMode;
 
 const GUID: &str = "01234567-89ab-cdef-0123-456789abcdef";
 
-struct Fixture {
+struct ShellFixture {
     server: Server,
     /// The client that creates all znodes and owns the ephemeral ones.
     client: Client,
     shell: Shell,
 }
 
-impl Fixture {
+impl ShellFixture {
     async fn new() -> Self {
         let server = Server::start().await.unwrap();
         let client = Client::connect(server.connect_string()).await.unwrap();
@@ -32,7 +32,7 @@ impl Fixture {
             command: Vec::new(),
         };
         let shell = Shell::open(options, Arc::new(|_| {}), OutputMode::Raw).unwrap();
-        Fixture { server, client, shell }
+        ShellFixture { server, client, shell }
     }
 
     async fn create_all(&self, znodes: &[(&str, &str, CreateMode)]) {
@@ -57,7 +57,7 @@ impl Fixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_view_shows_holder_waiters_addresses_and_times() {
-    let mut fixture = Fixture::new().await;
+    let mut fixture = ShellFixture::new().await;
     let name = format!("/lock/_c_{GUID}-lock-");
     fixture
         .create_all(&[
@@ -92,7 +92,7 @@ async fn lock_view_shows_holder_waiters_addresses_and_times() {
 }
 
 /// Creates the znode layout of every recipe.
-async fn create_all_layouts(fixture: &Fixture) {
+async fn create_all_layouts(fixture: &ShellFixture) {
     let lease = format!("/sem/leases/_c_{GUID}-lease-");
     let contender = format!("/sem/locks/_c_{GUID}-lock-");
     let latch = format!("/leader/_c_{GUID}-latch-");
@@ -144,7 +144,7 @@ async fn create_all_layouts(fixture: &Fixture) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_layout_is_recognised_on_a_server() {
-    let mut fixture = Fixture::new().await;
+    let mut fixture = ShellFixture::new().await;
     create_all_layouts(&fixture).await;
     let table = [
         ("/sem", "semaphore (Curator), holds: 1, waits: 2"),

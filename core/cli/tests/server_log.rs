@@ -28,7 +28,7 @@ fn server(arguments: &[&Path]) -> (Child, impl Iterator<Item = String> + use<>) 
     (server, log)
 }
 
-/// Regression test: the member logged that it was serving clients, and then nothing more.
+/// Regression test: a member without a quorum logged that it was serving clients, and then nothing more.
 #[test]
 fn member_without_quorum_logs_the_unreachable_peers() {
     let home = tempfile::tempdir().unwrap();
@@ -36,7 +36,7 @@ fn member_without_quorum_logs_the_unreachable_peers() {
     let lines = read_until(&mut log, "there is no leader");
     server.kill().unwrap();
     server.wait().unwrap();
-    assert!(lines.last().unwrap().contains("heard=1 voters=3 silent=[2, 3]"), "{lines:?}");
+    assert!(lines.last().unwrap().contains("responsive=1 voters=3 silent=[2, 3]"), "{lines:?}");
     for peer in ["peer=2 ", "peer=3 "] {
         let warned = lines.iter().filter(|line| line.contains("cannot reach the election port") && line.contains(peer));
         assert_eq!(warned.count(), 1, "expected one warning per peer despite retries: {lines:?}");
@@ -56,7 +56,8 @@ fn corrupt_data_dir_error_has_advice_for_member_and_standalone() {
         // lacks acknowledged writes.
         (
             vec![file.as_path()],
-            "a quorum without this one, it can copy everything from them: move version-2 of dataDir and of dataLogDir aside, set db.autocreate=false",
+            "a quorum without this one, it can copy everything from them: move version-2 of dataDir and of \
+             dataLogDir aside, set db.autocreate=false",
         ),
         (vec![Path::new("0"), home.path()], "`menagerie log verify`"),
     ] {

@@ -132,6 +132,7 @@ fn with_only_a_secure_port(
 ) -> ServiceProcess {
     let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
     ServiceProcess::start(&format!(
-        "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\nssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
+        "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\n\
+         ssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
     ))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::SessionCredentials;
-use super::net::connector::{Connect, Connector};
+use super::net::connector::{Connect, ServerConnector};
 use super::task::clock::SleepClock;
 use crate::wire::jute::DEFAULT_MAX_BUFFER;
 use crate::wire::{Acl, Secret};
@@ -26,7 +26,7 @@ pub struct ClientBuilder {
     pub(super) acl: Vec<Acl>,
     pub(super) seed: Option<u64>,
     pub(super) max_request_bytes: usize,
-    pub(super) connector: Connector,
+    pub(super) connector: ServerConnector,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<Arc<TlsConfig>>,
     pub(super) dedicated_thread: bool,
@@ -46,7 +46,7 @@ impl ClientBuilder {
             acl: Acl::open(),
             seed: None,
             max_request_bytes: DEFAULT_MAX_BUFFER,
-            connector: Connector::default(),
+            connector: ServerConnector::default(),
             #[cfg(feature = "tls")]
             tls: None,
             dedicated_thread: false,
@@ -79,8 +79,8 @@ impl ClientBuilder {
 
     /// Sets how long [`ClientBuilder::connect`] waits for a session. Defaults to the session timeout.
     ///
-    /// If every host refuses the connection, `connect` fails immediately, unless it is set to [wait for
-    /// servers](Self::wait_for_servers).
+    /// If every host refuses the connection, `connect` fails immediately, unless it is resuming a session or is set to
+    /// [wait for servers](Self::wait_for_servers).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = Some(timeout);
         self
@@ -148,21 +148,21 @@ impl ClientBuilder {
     /// ```
     #[cfg(feature = "sasl")]
     pub fn sasl(self, user: impl Into<String>, password: impl Into<Secret>) -> Self {
-        self.sasl_login(crate::security::sasl::Login::new(user, password))
+        self.sasl_login(crate::security::sasl::DigestLogin::new(user, password))
     }
 
     /// Like [`ClientBuilder::sasl`], but takes a prepared login, such as one from a Java client's JAAS file.
     ///
     /// ```
     /// # use menagerie_core::client::Client;
-    /// use menagerie_core::security::sasl::Jaas;
+    /// use menagerie_core::security::sasl::JaasConfig;
     /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let jaas = Jaas::parse(&std::fs::read_to_string("/etc/app/jaas.conf")?)?;
+    /// let jaas = JaasConfig::parse(&std::fs::read_to_string("/etc/app/jaas.conf")?)?;
     /// let builder = Client::builder().hosts("h1:2181,h2:2181").sasl_login(jaas.login("Client")?);
     /// # Ok(()) }
     /// ```
     #[cfg(feature = "sasl")]
-    pub fn sasl_login(mut self, login: crate::security::sasl::Login) -> Self {
+    pub fn sasl_login(mut self, login: crate::security::sasl::DigestLogin) -> Self {
         self.connector.login = Some(Arc::new(login));
         self
     }
@@ -225,11 +225,11 @@ impl ClientBuilder {
     /// Sets a custom way to connect to the servers, in place of TCP.
     ///
     /// [`Client::reopen`](super::Client::reopen) keeps the connector. Servers reached through it have no
-    /// [address](super::Status::server).
+    /// [address](super::SessionStatus::server).
     ///
     /// ```
     /// use std::sync::Arc;
-    /// use menagerie_core::client::{Client, Connect, Connecting, Duplex};
+    /// use menagerie_core::client::{Client, Connect, ConnectFuture, Duplex};
     /// use menagerie_core::wire::HostPort;
     /// use tokio::net::TcpStream;
     ///
@@ -238,7 +238,7 @@ impl ClientBuilder {
     /// struct Proxy(String);
     ///
     /// impl Connect for Proxy {
-    ///     fn connect(&self, _host: HostPort) -> Connecting {
+    ///     fn connect(&self, _host: HostPort) -> ConnectFuture {
     ///         let stream = TcpStream::connect(self.0.clone());
     ///         Box::pin(async { Ok(Box::new(stream.await?) as Box<dyn Duplex>) })
     ///     }
@@ -278,7 +278,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Enables TLS if a Java client properties file is given and turns it on. Performs blocking file I/O.
+    /// Reads the Java client properties file `properties`, if given, and enables TLS if that file sets
+    /// `zookeeper.client.secure=true`. Performs blocking file I/O.
     #[cfg(feature = "tls")]
     #[doc(hidden)]
     pub fn tls_from(self, properties: Option<&std::path::Path>) -> Result<Self, crate::security::tls::TlsError> {

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::chroot::Chroot;
-use super::error::Cause;
+use super::error::ErrorCause;
 use super::session::request::RawResult;
 use super::task::chroot_state::{self, ChrootStatus};
 use super::watch::WatchRegistration;
-use super::{Created, Error};
+use super::{CreatedNode, Error};
 use crate::wire::jute::{Decode, DecodeError};
 use crate::wire::{ErrorCode, OpCode};
 
@@ -49,10 +49,10 @@ pub(super) struct CallMeta {
     pub(super) chroot: Chroot,
     /// The watch that the call sets, if any.
     pub(super) registration: Option<Box<WatchRegistration>>,
-    /// The chroot of the connect string, if any.
-    pub(super) root: Option<Arc<ChrootStatus>>,
+    /// Whether the chroot of the connect string exists, for explaining NONODE errors. `None` if there is no chroot.
+    pub(super) chroot_status: Option<Arc<ChrootStatus>>,
     /// The operations that were sent, if the call is a multi.
-    pub(super) sent: Option<Box<SentOperations>>,
+    pub(super) multi_ops: Option<Box<SentOperations>>,
     /// Cancellation flag of a create, set by `Call::withdraw`.
     pub(super) withdrawn: Option<Arc<AtomicBool>>,
 }
@@ -67,28 +67,29 @@ pub(super) struct SentOperations {
 }
 
 impl CallMeta {
-    pub(super) fn error(&self, cause: Cause) -> Error {
-        let cause =
-            chroot_state::refine_no_node(cause, self.root.as_deref(), || self.chroot.to_server_path(&self.path));
+    pub(super) fn error(&self, cause: ErrorCause) -> Error {
+        let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || {
+            self.chroot.to_server_path(&self.path)
+        });
         Error::for_call(cause, self.op, &self.path)
     }
 
     /// Like [`CallMeta::error`], for the operation at index `at` of a multi.
-    pub(super) fn operation_error(&self, at: usize, cause: Cause) -> Error {
-        let sent = self.sent.as_ref().and_then(|sent| sent.operations.get(at));
+    pub(super) fn operation_error(&self, at: usize, cause: ErrorCause) -> Error {
+        let sent = self.multi_ops.as_ref().and_then(|sent| sent.operations.get(at));
         let Some((op, path)) = sent else { return self.error(cause) };
-        let cause = chroot_state::refine_no_node(cause, self.root.as_deref(), || path.into());
+        let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || path.into());
         Error::for_call(cause, *op, &self.chroot.to_client_path(path.clone()))
     }
 
     /// Decodes the reply body.
-    pub(super) fn decode<R: Decode>(&self, answer: RawResult) -> Result<R, Error> {
-        R::from_bytes(&answer.map_err(|cause| self.error(cause))?).map_err(|error| self.decode_error(error))
+    pub(super) fn decode<R: Decode>(&self, result: RawResult) -> Result<R, Error> {
+        R::from_bytes(&result.map_err(|cause| self.error(cause))?).map_err(|error| self.decode_error(error))
     }
 
     /// Takes the watch that the call has set.
     pub(super) fn take_registration(&mut self) -> Result<WatchRegistration, Error> {
-        self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(Cause::Closed))
+        self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(ErrorCause::Closed))
     }
 
     fn is_withdrawn(&self) -> bool {
@@ -96,30 +97,30 @@ impl CallMeta {
     }
 
     fn decode_error(&self, error: DecodeError) -> Error {
-        self.error(Cause::MalformedReply { error, write: self.write })
+        self.error(ErrorCause::MalformedReply { error, write: self.write })
     }
 }
 
 impl<T> Call<T> {
-    pub(super) fn waiting(meta: CallMeta, answer: oneshot::Receiver<RawResult>, decode_reply: ReplyDecoder<T>) -> Self {
-        Call { state: CallState::Waiting(meta, answer), decode_reply }
+    pub(super) fn waiting(meta: CallMeta, result: oneshot::Receiver<RawResult>, decode_reply: ReplyDecoder<T>) -> Self {
+        Call { state: CallState::Waiting(meta, result), decode_reply }
     }
 
     /// Attaches the operations of the multi that this call sends.
     pub(super) fn with_operations(mut self, sent: SentOperations) -> Self {
         if let CallState::Waiting(meta, _) = &mut self.state {
-            meta.sent = Some(Box::new(sent));
+            meta.multi_ops = Some(Box::new(sent));
         }
         self
     }
 
     /// Returns a call that fails without being sent.
     pub(super) fn failed(error: Error) -> Self {
-        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(Cause::Closed)) }
+        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(ErrorCause::Closed)) }
     }
 }
 
-impl Call<Created> {
+impl Call<CreatedNode> {
     /// Cancels the create if it has not been written to the connection yet, but keeps the call so that the outcome can
     /// be awaited.
     ///
@@ -149,18 +150,18 @@ impl<T> Future for Call<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = match &mut self.state {
-            CallState::Waiting(meta, answer) => {
-                let answer = std::task::ready!(Pin::new(answer).poll(context));
-                // The session completes every request that was not withdrawn. Otherwise the sender is dropped only if
-                // the session task panics.
+        let result = match &mut self.state {
+            CallState::Waiting(meta, result) => {
+                let result = std::task::ready!(Pin::new(result).poll(context));
+                // The sender is dropped without a result only if the request was withdrawn before it was sent, or if
+                // the session task panicked.
                 let may_have_applied = meta.write && !meta.is_withdrawn();
-                Some(answer.unwrap_or(Err(Cause::ConnectionLoss { may_have_applied, reason: None })))
+                Some(result.unwrap_or(Err(ErrorCause::ConnectionLoss { may_have_applied, reason: None })))
             }
             CallState::Failed(_) | CallState::Done => None,
         };
-        match (std::mem::replace(&mut self.state, CallState::Done), answer) {
-            (CallState::Waiting(mut meta, _), Some(answer)) => Poll::Ready((self.decode_reply)(&mut meta, answer)),
+        match (std::mem::replace(&mut self.state, CallState::Done), result) {
+            (CallState::Waiting(mut meta, _), Some(result)) => Poll::Ready((self.decode_reply)(&mut meta, result)),
             (CallState::Failed(error), _) => Poll::Ready(Err(error)),
             // Polled after completion, which is a bug in the caller. Stay pending instead of panicking.
             _ => Poll::Pending,
@@ -181,10 +182,10 @@ impl<T> fmt::Debug for Call<T> {
 }
 
 /// Maps NONODE to `None`, for operations where a missing znode is a normal result.
-pub(super) fn missing_is_none(answer: RawResult) -> Result<Option<Bytes>, Cause> {
-    match answer {
+pub(super) fn missing_is_none(result: RawResult) -> Result<Option<Bytes>, ErrorCause> {
+    match result {
         Ok(record) => Ok(Some(record)),
-        Err(Cause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),
+        Err(ErrorCause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),
         Err(cause) => Err(cause),
     }
 }

@@ -35,11 +35,11 @@ impl EventKind {
 
     /// Converts a notification's type code. Returns `None` for codes that servers do not send.
     pub(super) fn from_wire(code: i32) -> Option<Self> {
-        match wire::EventKind::from_i32(code)? {
-            wire::EventKind::NodeCreated => Some(EventKind::NodeCreated),
-            wire::EventKind::NodeDeleted => Some(EventKind::NodeDeleted),
-            wire::EventKind::NodeDataChanged => Some(EventKind::NodeDataChanged),
-            wire::EventKind::NodeChildrenChanged => Some(EventKind::NodeChildrenChanged),
+        match wire::WatchEventType::from_i32(code)? {
+            wire::WatchEventType::NodeCreated => Some(EventKind::NodeCreated),
+            wire::WatchEventType::NodeDeleted => Some(EventKind::NodeDeleted),
+            wire::WatchEventType::NodeDataChanged => Some(EventKind::NodeDataChanged),
+            wire::WatchEventType::NodeChildrenChanged => Some(EventKind::NodeChildrenChanged),
             _ => None,
         }
     }

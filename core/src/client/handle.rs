@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use super::call::{Call, CallMeta, ReplyDecoder};
 use super::chroot::Chroot;
-use super::error::Cause;
+use super::error::ErrorCause;
 use super::net::connect_string;
-use super::session::request::{Request, SessionCommand, SpecialRequest, WatchId, WatchKind, WatchRequest};
+use super::session::request::{QueuedRequest, SessionCommand, SpecialRequestKind, WatchId, WatchKind, WatchRequest};
 use super::settings::ReopenSettings;
 use super::task::chroot_state::ChrootStatus;
 use super::task::completion::CallCompletion;
-use super::task::event_queue::EventQueue;
+use super::task::event_queue::WatchEventQueue;
 use super::task::executor::SessionExecutor;
 use super::task::published::PublishedStatus;
-use super::task::shared::{CommandSender, SharedState};
+use super::task::shared::{CommandSender, SharedSessionState};
 use super::task::trace::RequestTrace;
 use super::watch::WatchRegistration;
 use super::{Error, SessionCredentials, State, StateWatch};
@@ -43,14 +43,14 @@ pub struct Client {
 /// State shared by all clones of a client. Dropping it closes the session.
 #[derive(Debug)]
 pub(super) struct ClientInner {
-    pub(super) shared: Arc<SharedState>,
+    pub(super) shared: Arc<SharedSessionState>,
     pub(super) commands: CommandSender,
     pub(super) defaults: RequestDefaults,
     /// Runs the session's tasks.
     pub(super) executor: SessionExecutor,
     /// Settings that `reopen` uses for a new session.
     pub(super) settings: ReopenSettings,
-    /// The chroot of the connect string, if it has one.
+    /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
     extensions: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     watch_serial: AtomicU64,
@@ -66,14 +66,14 @@ pub(super) struct RequestDefaults {
 
 impl Client {
     pub(super) fn new(
-        shared: Arc<SharedState>,
+        shared: Arc<SharedSessionState>,
         commands: CommandSender,
         chroot: Chroot,
         defaults: RequestDefaults,
         executor: SessionExecutor,
         settings: ReopenSettings,
     ) -> Self {
-        let handle = ClientInner {
+        let inner = ClientInner {
             shared,
             commands,
             defaults,
@@ -83,7 +83,7 @@ impl Client {
             extensions: Mutex::default(),
             watch_serial: AtomicU64::new(0),
         };
-        Client { inner: Arc::new(handle), chroot }
+        Client { inner: Arc::new(inner), chroot }
     }
 
     /// Returns a handle to the same session whose paths are relative to `path`.
@@ -127,13 +127,13 @@ impl Client {
         StateWatch::new(self.inner.shared.state.subscribe())
     }
 
-    /// Returns the credentials needed to resume the session elsewhere, or `None` before a session is established.
+    /// Returns the credentials needed to resume the session elsewhere, or `None` until a new session is established.
     pub fn session(&self) -> Option<SessionCredentials> {
         self.published().session.credentials
     }
 
-    /// Returns the session ID, or 0 before a session is established. It is the owner in the [`Stat`](crate::wire::Stat)
-    /// of the session's ephemeral znodes.
+    /// Returns the session ID, or 0 until a new session is established. It is the owner in the
+    /// [`Stat`](crate::wire::Stat) of the session's ephemeral znodes.
     pub fn session_id(&self) -> i64 {
         self.session().map_or(0, |session| session.id)
     }
@@ -222,7 +222,8 @@ impl Client {
     /// without a chroot.
     ///
     /// If all clients get the same list, they rebalance evenly with as few moves as possible. A client that moves first
-    /// waits for its outstanding replies, so that no call fails, and is briefly [`State::Suspended`].
+    /// waits up to a third of the session timeout for its outstanding replies, so calls do not normally fail. It is
+    /// then briefly [`State::Suspended`].
     ///
     /// # Errors
     /// Fails without any change if the list is invalid or has a chroot, or if the session has ended.
@@ -243,7 +244,7 @@ impl Client {
 
     /// Returns a weak handle, which does not keep the session open.
     pub fn downgrade(&self) -> WeakClient {
-        WeakClient { handle: Arc::downgrade(&self.inner), chroot: self.chroot.clone() }
+        WeakClient { inner: Arc::downgrade(&self.inner), chroot: self.chroot.clone() }
     }
 
     /// Returns the session's value of type `T`, creating it with `init` on first use.
@@ -277,7 +278,7 @@ impl Client {
 pub(super) struct OutgoingRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,
-    pub(super) special: Option<SpecialRequest>,
+    pub(super) special: Option<SpecialRequestKind>,
     /// The path as the application passed it.
     pub(super) path: &'a str,
     pub(super) record: R,
@@ -314,24 +315,27 @@ impl Client {
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
         let OutgoingRequest { op, write, special, path, record, watch } = outgoing;
-        let mut request = Request::new(op, write, special, &record);
+        let mut request = QueuedRequest::new(op, write, special, &record);
         let length = request.frame.len() - 4;
         if length > self.inner.defaults.max_request_bytes {
             let limit = self.inner.defaults.max_request_bytes;
             return Call::failed(Error::for_call(
-                Cause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into()),
+                ErrorCause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into()),
                 op,
                 path,
             ));
         }
         let (completion, receiver) = CallCompletion::channel(self.trace(op, path));
-        let root = self.inner.chroot_status.clone();
-        let is_chroot_check =
-            |root: &Arc<ChrootStatus>| op == OpCode::Exists && *self.chroot.to_server_path(path) == *root.path();
+        let chroot_status = self.inner.chroot_status.clone();
+        let is_chroot_check = |chroot_status: &Arc<ChrootStatus>| {
+            op == OpCode::Exists && *self.chroot.to_server_path(path) == *chroot_status.path()
+        };
         let is_create = matches!(op, OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl);
         let withdrawn = is_create.then(Arc::default);
         request.responder = Some(
-            completion.with_chroot_status(root.clone().filter(is_chroot_check)).with_withdrawn_flag(withdrawn.clone()),
+            completion
+                .with_chroot_status(chroot_status.clone().filter(is_chroot_check))
+                .with_withdrawn_flag(withdrawn.clone()),
         );
         let registration = watch.map(|kind| Box::new(self.register(kind, path)));
         request.watch = registration
@@ -343,8 +347,8 @@ impl Client {
             write,
             chroot: self.chroot.clone(),
             registration,
-            root,
-            sent: None,
+            chroot_status,
+            multi_ops: None,
             withdrawn,
         };
         match self.inner.commands.send(SessionCommand::Submit(request)) {
@@ -358,7 +362,7 @@ impl Client {
     pub(super) fn server_path<T>(&self, op: OpCode, path: &str) -> Result<String, Call<T>> {
         match path::validate(path) {
             Ok(()) => Ok(self.chroot.to_server_path(path).into_owned()),
-            Err(error) => Err(Call::failed(Error::for_call(Cause::Invalid(error.to_string().into()), op, path))),
+            Err(error) => Err(Call::failed(Error::for_call(ErrorCause::Invalid(error.to_string().into()), op, path))),
         }
     }
 
@@ -366,7 +370,7 @@ impl Client {
         let one_shot = !matches!(kind, WatchKind::Persistent | WatchKind::PersistentRecursive);
         let serial = self.inner.watch_serial.fetch_add(1, Ordering::Relaxed);
         WatchRegistration {
-            queue: Arc::new(EventQueue::new(one_shot)),
+            queue: Arc::new(WatchEventQueue::new(one_shot)),
             id: WatchId { path: self.chroot.to_server_path(path).into(), kind, serial },
             chroot: self.chroot.clone(),
             commands: self.inner.commands.clone(),
@@ -374,12 +378,12 @@ impl Client {
     }
 
     fn trace(&self, op: OpCode, path: &str) -> Option<Box<RequestTrace>> {
-        let complete = || if path.is_empty() { "".into() } else { self.chroot.to_server_path(path) };
-        RequestTrace::begin(op, || self.session_id(), complete)
+        let server_path = || if path.is_empty() { "".into() } else { self.chroot.to_server_path(path) };
+        RequestTrace::begin(op, || self.session_id(), server_path)
     }
 
-    fn end_cause(&self) -> Cause {
-        Cause::from_final_state(self.state())
+    fn end_cause(&self) -> ErrorCause {
+        ErrorCause::from_final_state(self.state())
     }
 }
 
@@ -393,13 +397,13 @@ impl Drop for ClientInner {
 /// A client handle that does not keep the session open.
 #[derive(Debug, Clone)]
 pub struct WeakClient {
-    handle: Weak<ClientInner>,
+    inner: Weak<ClientInner>,
     chroot: Chroot,
 }
 
 impl WeakClient {
     /// Returns the client, or `None` if its last clone was dropped.
     pub fn upgrade(&self) -> Option<Client> {
-        Some(Client { inner: self.handle.upgrade()?, chroot: self.chroot.clone() })
+        Some(Client { inner: self.inner.upgrade()?, chroot: self.chroot.clone() })
     }
 }

@@ -21,10 +21,10 @@
 //! ```text
 //!  Client (clones) --- commands: unbounded, in call order ---> SessionDriver   task that owns the stream
 //!     ^  Call <--------- oneshot: reply bytes ----------------     |  ^
-//!     '  OneshotWatch, PersistentWatch <--- EventQueue -------     v  |
-//!                                                                Session       sans-I/O state machine
+//!     '  OneshotWatch, PersistentWatch <--- WatchEventQueue --     v  |
+//!                                                             ClientSession    sans-I/O state machine
 //!                                                                |     |
-//!                                                  PendingRequests     WatchTable
+//!                                               ClientRequestQueue     ClientWatchTable
 //! ```
 //!
 //! When DEBUG is enabled for the `tracing` target `menagerie_core::client::request`, each request gets a span with its
@@ -33,8 +33,8 @@
 //! The client logs warnings while no server is available or the chroot is missing. `Client::unavailable_reason` returns
 //! the same information.
 //!
-//! The `Session` state machine and its components perform no I/O and read no clock: time is an argument, and bytes and
-//! connection events are inputs and outputs. The client does not depend on the data tree, Zab or the server.
+//! The `ClientSession` state machine and its components perform no I/O and read no clock: time is an argument, and
+//! bytes and connection events are inputs and outputs. The client does not depend on the data tree, Zab or the server.
 
 mod builder;
 mod call;
@@ -55,21 +55,21 @@ mod watch;
 
 pub use builder::ClientBuilder;
 pub use call::Call;
-pub use created::Created;
+pub use created::CreatedNode;
 pub use error::Error;
 pub use error::connect_failure::{ConnectFailure, HostFailure};
-pub use error::unavailable::{UnavailableReason, WaitLabel};
+pub use error::unavailable::{UnavailableReason, WaitLabelGuard};
 pub use event::{EventKind, WatchedEvent};
 pub use handle::{Client, WeakClient};
-pub use net::connector::{Connect, Connecting, Duplex};
+pub use net::connector::{Connect, ConnectFuture, Duplex};
 pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
-pub use ops::membership::Reconfig;
-pub use ops::multi::{Multi, MultiOutcome, MultiRead, MultiReadOutcome};
+pub use ops::membership::ReconfigBuilder;
+pub use ops::multi::{MultiBuilder, MultiOutcome, MultiReadBuilder, MultiReadOutcome};
 pub use ops::options::{CreateOptions, Version};
-pub use ops::walk::{Visited, Walk};
+pub use ops::walk::{TreeWalk, VisitedNode};
 pub use state::{SessionCredentials, State, StateWatch};
-pub use status::Status;
+pub use status::SessionStatus;
 pub use watch::{OneshotWatch, PersistentWatch};
 
 pub use crate::wire::AddWatchMode;
-pub use crate::wire::ensemble::Ensemble;
+pub use crate::wire::ensemble::EnsembleConfig;

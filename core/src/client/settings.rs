@@ -14,12 +14,12 @@ impl ReopenSettings {
         ReopenSettings(Mutex::new(builder))
     }
 
-    /// Replaces the connect string.
+    /// Replaces the connect string that a reopened session uses.
     pub(super) fn set_hosts(&self, hosts: &str) {
         self.change(|builder| builder.hosts(hosts));
     }
 
-    /// Adds credentials.
+    /// Adds credentials for a reopened session to send.
     pub(super) fn add_auth(&self, scheme: &str, credentials: &Secret) {
         self.change(|builder| builder.auth(scheme, credentials.clone()));
     }

@@ -27,7 +27,7 @@ pub enum State {
     Suspended,
     /// A server reported that the session has expired. Final.
     Expired,
-    /// Closed by the application. Final.
+    /// The client was closed or detached, or its runtime shut down. Final.
     Closed,
     /// Authentication failed. Final.
     AuthFailed,

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use super::net::connect_string;
 use super::task::published::PublishedStatus;
-use super::{Client, ConnectFailure, HostFailure, State, UnavailableReason, WaitLabel};
+use super::{Client, ConnectFailure, HostFailure, State, UnavailableReason, WaitLabelGuard};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Status {
+pub struct SessionStatus {
     /// The session state.
     pub state: State,
-    /// The session ID, or 0 before a session is established.
+    /// The session ID, or 0 until a new session is established.
     pub session_id: i64,
     /// Address of the connected server. `None` while disconnected or with a custom transport.
     pub server: Option<SocketAddr>,
@@ -44,10 +44,10 @@ impl Client {
     /// Returns the latest status published by the session task. Cheap enough to call often.
     ///
     /// Calls that the task has not received yet are not counted.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> SessionStatus {
         let PublishedStatus { session, server, .. } = self.published();
         let state = self.state();
-        Status {
+        SessionStatus {
             state,
             session_id: session.id(),
             server: server.filter(|_| state.is_connected()),
@@ -86,9 +86,12 @@ impl Client {
         match self.state() {
             State::Expired => Some(UnavailableReason::Expired { is_early: published.session.expired_early }),
             state if state.is_final() => None,
-            state if state.is_connected() => {
-                self.inner.chroot_status.as_ref().filter(|root| root.is_missing()).map(|root| root.unavailable_reason())
-            }
+            state if state.is_connected() => self
+                .inner
+                .chroot_status
+                .as_ref()
+                .filter(|chroot| chroot.is_missing())
+                .map(|chroot| chroot.unavailable_reason()),
             _ => {
                 let hosts = self.inner.shared.failures.borrow().clone();
                 Some(UnavailableReason::NoServer { since: published.disconnected_since, hosts })
@@ -96,11 +99,11 @@ impl Client {
         }
     }
 
-    /// Records a resource that the application is waiting for, until the [`WaitLabel`] is dropped.
+    /// Records a resource that the application is waiting for, until the [`WaitLabelGuard`] is dropped.
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
-    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabel {
-        WaitLabel::register(&self.inner.shared.wait_labels, label.into())
+    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabelGuard {
+        WaitLabelGuard::register(&self.inner.shared.wait_labels, label.into())
     }
 }
 

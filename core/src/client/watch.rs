@@ -8,13 +8,13 @@ use super::State;
 use super::chroot::Chroot;
 use super::event::{EventKind, WatchedEvent};
 use super::session::request::{SessionCommand, WatchId};
-use super::task::event_queue::EventQueue;
+use super::task::event_queue::WatchEventQueue;
 use super::task::shared::CommandSender;
 
 /// The application's side of a watch, created when the call is made. Dropping it removes the watch.
 #[derive(Debug)]
 pub(super) struct WatchRegistration {
-    pub(super) queue: Arc<EventQueue>,
+    pub(super) queue: Arc<WatchEventQueue>,
     pub(super) id: WatchId,
     pub(super) chroot: Chroot,
     pub(super) commands: CommandSender,

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::proxy::{LinkState, Proxy};
-use super::{Builder, EmbeddedError, port, start};
-use crate::server::{self, Role, ServerConfig, ServerId};
-use crate::wire::ensemble::{self, Member as Listed, PeerAddress, Role as ListedRole};
+use super::proxy::{PartitionProxy, ProxyLinkState};
+use super::{EmbeddedError, ServerBuilder, port, start};
+use crate::server::{self, ServerConfig, ServerId, ZabRole};
+use crate::wire::ensemble::{self, ConfiguredMember as Listed, MemberRole as ListedRole, PeerAddress};
 
 /// Default `initLimit` and `syncLimit` of the members, in ticks.
 const DEFAULT_LIMIT_TICKS: u32 = 10;
@@ -47,8 +47,8 @@ pub struct Ensemble {
 struct EmbeddedMember {
     config: ServerConfig,
     /// The proxy that this member's clients connect to.
-    proxy: Proxy,
-    running: Option<server::Server>,
+    proxy: PartitionProxy,
+    server: Option<server::Server>,
     pause_guard: Option<server::PauseGuard>,
 }
 
@@ -58,7 +58,7 @@ pub struct EnsembleBuilder {
     voters: usize,
     observers: usize,
     limit_ticks: u32,
-    server_builder: Builder,
+    server_builder: ServerBuilder,
 }
 
 impl Ensemble {
@@ -72,7 +72,7 @@ impl Ensemble {
 
     /// Returns a builder for an ensemble of `voters` voting members.
     pub fn builder(voters: usize) -> EnsembleBuilder {
-        EnsembleBuilder { voters, observers: 0, limit_ticks: DEFAULT_LIMIT_TICKS, server_builder: Builder::new() }
+        EnsembleBuilder { voters, observers: 0, limit_ticks: DEFAULT_LIMIT_TICKS, server_builder: ServerBuilder::new() }
     }
 
     /// Returns the server IDs of all members.
@@ -92,16 +92,17 @@ impl Ensemble {
     }
 
     /// Returns the role of a member, or `None` if it is not running.
-    pub fn role(&self, id: ServerId) -> Option<Role> {
-        self.members.get(&id)?.running.as_ref().map(server::Server::role)
+    pub fn role(&self, id: ServerId) -> Option<ZabRole> {
+        self.members.get(&id)?.server.as_ref().map(server::Server::role)
     }
 
-    /// Waits until a member is the leader and returns its ID. During a partition this may be a stale leader.
+    /// Waits until a member that is not paused is the leader, and returns its ID. During a partition this may be a
+    /// stale leader.
     ///
     /// Cancel safe.
     pub async fn leader(&self) -> ServerId {
         loop {
-            let leads = |id: &ServerId| matches!(self.role(*id), Some(Role::Leading { .. }));
+            let leads = |id: &ServerId| matches!(self.role(*id), Some(ZabRole::Leading { .. }));
             if let Some(id) = self.ids().into_iter().find(|id| !self.is_paused(*id) && leads(id)) {
                 return id;
             }
@@ -113,7 +114,7 @@ impl Ensemble {
     ///
     /// Cancel safe.
     pub async fn ready(&self) {
-        while self.ids().into_iter().any(|id| self.role(id) == Some(Role::Looking)) {
+        while self.ids().into_iter().any(|id| self.role(id) == Some(ZabRole::Looking)) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -122,14 +123,14 @@ impl Ensemble {
     ///
     /// Returns once all its tasks and threads have exited. The member stops even if this future is dropped.
     pub async fn kill(&mut self, id: ServerId) {
-        if let Some(server) = self.take(id) {
+        if let Some(server) = self.take_server(id) {
             server.abort().await;
         }
     }
 
     /// Stops a member gracefully. A leader resigns first.
     pub async fn stop_member(&mut self, id: ServerId) {
-        if let Some(server) = self.take(id) {
+        if let Some(server) = self.take_server(id) {
             server.stop().await;
         }
     }
@@ -139,82 +140,82 @@ impl Ensemble {
     /// # Errors
     /// See [`server::Server::start`].
     pub async fn restart(&mut self, id: ServerId) -> Result<(), EmbeddedError> {
-        if let Some(member) = self.members.get_mut(&id).filter(|member| member.running.is_none()) {
-            member.running = Some(start(&member.config).await?);
+        if let Some(member) = self.members.get_mut(&id).filter(|member| member.server.is_none()) {
+            member.server = Some(start(&member.config).await?);
         }
         Ok(())
     }
 
     /// Freezes a member, simulating a long process or VM pause. It processes and sends nothing until resumed.
     pub fn pause(&mut self, id: ServerId) {
-        self.set_links(|from, to| from == id || to == id, LinkState::BLOCKED);
+        self.set_links(|from, to| from == id || to == id, ProxyLinkState::BLOCKED);
         if let Some(member) = self.members.get_mut(&id) {
-            member.proxy.set(LinkState::BLOCKED);
-            member.pause_guard = member.running.as_ref().map(server::Server::pause);
+            member.proxy.set(ProxyLinkState::BLOCKED);
+            member.pause_guard = member.server.as_ref().map(server::Server::pause);
         }
     }
 
-    /// Resumes a paused member.
+    /// Resumes a paused member and unblocks all its links, including links that `partition` or `mute` blocked.
     pub fn resume(&mut self, id: ServerId) {
         if let Some(member) = self.members.get_mut(&id) {
             member.pause_guard = None;
-            member.proxy.set(LinkState::OPEN);
+            member.proxy.set(ProxyLinkState::OPEN);
         }
-        self.set_links(|from, to| from == id || to == id, LinkState::OPEN);
+        self.set_links(|from, to| from == id || to == id, ProxyLinkState::OPEN);
     }
 
     /// Partitions the members in `side` from all others, in both directions. Connections stay open but carry no data.
     /// Clients can still reach every member.
     pub fn partition(&self, side: &[ServerId]) {
-        self.set_links(|from, to| side.contains(&from) != side.contains(&to), LinkState::BLOCKED);
+        self.set_links(|from, to| side.contains(&from) != side.contains(&to), ProxyLinkState::BLOCKED);
     }
 
     /// Blocks traffic from `from` to `to`. The opposite direction stays open.
     pub fn mute(&self, from: ServerId, to: ServerId) {
         self.set_links(
             |source, target| (source, target) == (from, to),
-            LinkState { to_target: false, from_target: true },
+            ProxyLinkState { to_target: false, from_target: true },
         );
         self.set_links(
             |source, target| (source, target) == (to, from),
-            LinkState { to_target: true, from_target: false },
+            ProxyLinkState { to_target: true, from_target: false },
         );
     }
 
-    /// Removes all partitions between members. Paused members stay paused.
+    /// Unblocks the links between members, undoing `partition` and `mute`. The links of paused members stay blocked.
     pub fn heal(&self) {
-        self.set_links(|from, to| !self.is_paused(from) && !self.is_paused(to), LinkState::OPEN);
+        self.set_links(|from, to| !self.is_paused(from) && !self.is_paused(to), ProxyLinkState::OPEN);
     }
 
     /// Blocks or unblocks client traffic to a member, without closing connections.
     pub fn set_reachable(&self, id: ServerId, reachable: bool) {
         if let Some(member) = self.members.get(&id) {
-            member.proxy.set(if reachable { LinkState::OPEN } else { LinkState::BLOCKED });
+            member.proxy.set(if reachable { ProxyLinkState::OPEN } else { ProxyLinkState::BLOCKED });
         }
     }
 
     /// Stops all members, the leader last.
     pub async fn stop(mut self) {
         let mut ids = self.ids();
-        ids.sort_by_key(|id| matches!(self.role(*id), Some(Role::Leading { .. })));
+        ids.sort_by_key(|id| matches!(self.role(*id), Some(ZabRole::Leading { .. })));
         for id in ids {
             self.resume(id);
             self.stop_member(id).await;
         }
     }
 
-    fn take(&mut self, id: ServerId) -> Option<server::Server> {
+    fn take_server(&mut self, id: ServerId) -> Option<server::Server> {
         let member = self.members.get_mut(&id)?;
         member.pause_guard = None;
-        member.running.take()
+        member.server.take()
     }
 
     fn is_paused(&self, id: ServerId) -> bool {
         self.members.get(&id).is_some_and(|member| member.pause_guard.is_some())
     }
 
-    fn set_links(&self, which: impl Fn(ServerId, ServerId) -> bool, link_state: LinkState) {
-        for (_, proxies) in self.proxies.iter().filter(|((from, to), _)| which(*from, *to)) {
+    fn set_links(&self, select: impl Fn(ServerId, ServerId) -> bool, link_state: ProxyLinkState) {
+        for (_, proxies) in self.proxies.iter().filter(|((from, to), _)| select(*from, *to)) {
             for proxy in proxies {
                 proxy.set(link_state);
             }
@@ -229,7 +230,7 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Sets `tickTime` for all members. Defaults to 2 s. See [`Builder::tick_time`].
+    /// Sets `tickTime` for all members. Defaults to 2 s. See [`ServerBuilder::tick_time`].
     pub fn tick_time(mut self, tick: Duration) -> Self {
         self.server_builder = self.server_builder.tick_time(tick);
         self
@@ -242,19 +243,19 @@ impl EnsembleBuilder {
         self
     }
 
-    /// See [`Builder::min_session_timeout`].
+    /// Sets the minimum session timeout of all members. See [`ServerBuilder::min_session_timeout`].
     pub fn min_session_timeout(mut self, timeout: Duration) -> Self {
         self.server_builder = self.server_builder.min_session_timeout(timeout);
         self
     }
 
-    /// See [`Builder::max_session_timeout`].
+    /// Sets the maximum session timeout of all members. See [`ServerBuilder::max_session_timeout`].
     pub fn max_session_timeout(mut self, timeout: Duration) -> Self {
         self.server_builder = self.server_builder.max_session_timeout(timeout);
         self
     }
 
-    /// See [`Builder::extended_types_enabled`].
+    /// Enables TTL znodes on all members. See [`ServerBuilder::extended_types_enabled`].
     pub fn extended_types_enabled(mut self, enabled: bool) -> Self {
         self.server_builder = self.server_builder.extended_types_enabled(enabled);
         self
@@ -292,7 +293,8 @@ impl EnsembleBuilder {
         let mut layouts = BTreeMap::new();
         for id in (1..).take(self.voters + self.observers) {
             let is_observer = usize::try_from(id).is_ok_and(|id| id > self.voters);
-            layouts.insert(id, MemberLayout { ports: [port::free()?, port::free()?, port::free()?], is_observer });
+            layouts
+                .insert(id, MemberPortsAndRole { ports: [port::free()?, port::free()?, port::free()?], is_observer });
         }
         let proxies = start_peer_proxies(&layouts).await?;
         let mut members = BTreeMap::new();
@@ -303,8 +305,8 @@ impl EnsembleBuilder {
             config.server_id = Some(*id);
             config.standalone_enabled = false;
             (config.init_limit_ticks, config.sync_limit_ticks) = (Some(self.limit_ticks), Some(self.limit_ticks));
-            let proxy = Proxy::open(loopback(layout.ports[0])).await?;
-            members.insert(*id, EmbeddedMember { config, proxy, running: None, pause_guard: None });
+            let proxy = PartitionProxy::open(loopback(layout.ports[0])).await?;
+            members.insert(*id, EmbeddedMember { config, proxy, server: None, pause_guard: None });
         }
         let mut ensemble = Ensemble { members, proxies, _directory: directory };
         for id in ensemble.ids() {
@@ -316,21 +318,25 @@ impl EnsembleBuilder {
 }
 
 /// The ports and role assigned to a member before it starts.
-struct MemberLayout {
+struct MemberPortsAndRole {
     /// Client port, quorum port and election port.
     ports: [u16; 3],
     is_observer: bool,
 }
 
-type PeerProxies = BTreeMap<(ServerId, ServerId), [Proxy; 2]>;
+type PeerProxies = BTreeMap<(ServerId, ServerId), [PartitionProxy; 2]>;
 
 /// Starts the proxies for every ordered pair of members.
-async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberLayout>) -> std::io::Result<PeerProxies> {
+async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberPortsAndRole>) -> std::io::Result<PeerProxies> {
     let mut proxies = BTreeMap::new();
     for from in layouts.keys() {
-        for (to, MemberLayout { ports: [_, quorum, election], .. }) in layouts.iter().filter(|(to, _)| *to != from) {
-            proxies
-                .insert((*from, *to), [Proxy::open(loopback(*quorum)).await?, Proxy::open(loopback(*election)).await?]);
+        for (to, MemberPortsAndRole { ports: [_, quorum, election], .. }) in
+            layouts.iter().filter(|(to, _)| *to != from)
+        {
+            proxies.insert(
+                (*from, *to),
+                [PartitionProxy::open(loopback(*quorum)).await?, PartitionProxy::open(loopback(*election)).await?],
+            );
         }
     }
     Ok(proxies)
@@ -339,10 +345,10 @@ async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberLayout>) -> std::
 /// Builds the server list for member `id`: its own real ports, and proxy ports for all other members.
 fn server_list_for(
     id: ServerId,
-    layouts: &BTreeMap<ServerId, MemberLayout>,
+    layouts: &BTreeMap<ServerId, MemberPortsAndRole>,
     proxies: &PeerProxies,
-) -> ensemble::Ensemble {
-    let listed = |(to, layout): (&ServerId, &MemberLayout)| {
+) -> ensemble::EnsembleConfig {
+    let listed = |(to, layout): (&ServerId, &MemberPortsAndRole)| {
         let [_, quorum, election] = layout.ports;
         let (quorum_port, election_port) = match proxies.get(&(id, *to)) {
             Some([quorum, election]) => (quorum.address().port(), election.address().port()),
@@ -352,7 +358,7 @@ fn server_list_for(
         let role = if layout.is_observer { ListedRole::Observer } else { ListedRole::Participant };
         (*to, Listed { addresses: vec![address], role, client: None, secure_client: None })
     };
-    ensemble::Ensemble { members: layouts.iter().map(listed).collect(), ..ensemble::Ensemble::default() }
+    ensemble::EnsembleConfig { members: layouts.iter().map(listed).collect(), ..ensemble::EnsembleConfig::default() }
 }
 
 fn loopback(port: u16) -> SocketAddr {

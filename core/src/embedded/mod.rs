@@ -20,14 +20,14 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::server::config::FourLetterWords;
+use crate::server::config::FourLetterWhitelist;
 use crate::server::{self, ServerConfig, ServerError};
 
 pub use ensemble::{Ensemble, EnsembleBuilder};
 
 /// Number of attempts to bind a port that is in use, and the delay between them. The total is far longer than a child
 /// process takes to reach `exec`.
-const PORT_ATTEMPTS: usize = 10;
+const MAX_BIND_ATTEMPTS: usize = 10;
 const PORT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A running server. Dropping it stops the server and deletes its temporary directory, if any.
@@ -65,14 +65,14 @@ impl Server {
     /// Starts a server on a free port of 127.0.0.1, with its data in a temporary directory.
     ///
     /// # Errors
-    /// See [`Builder::start`].
+    /// See [`ServerBuilder::start`].
     pub async fn start() -> Result<Server, EmbeddedError> {
         Server::builder().start().await
     }
 
     /// Returns a builder for configuring a server.
-    pub fn builder() -> Builder {
-        Builder::new()
+    pub fn builder() -> ServerBuilder {
+        ServerBuilder::new()
     }
 
     /// Returns the client connect string, `127.0.0.1:port`.
@@ -102,7 +102,7 @@ impl Server {
 
 /// Builder for an embedded server.
 #[derive(Debug, Clone)]
-pub struct Builder {
+pub struct ServerBuilder {
     config: ServerConfig,
     data_dir: Option<PathBuf>,
     port: u16,
@@ -110,10 +110,10 @@ pub struct Builder {
     max_session_timeout_ms: Option<u32>,
 }
 
-impl Builder {
+impl ServerBuilder {
     fn new() -> Self {
         let config = ServerConfig::default().with_tick_time_ms(2000);
-        Builder { config, data_dir: None, port: 0, min_session_timeout_ms: None, max_session_timeout_ms: None }
+        ServerBuilder { config, data_dir: None, port: 0, min_session_timeout_ms: None, max_session_timeout_ms: None }
     }
 
     /// Stores the data in `directory`, which is kept after the server stops.
@@ -192,14 +192,14 @@ impl Builder {
 
     /// Builds the configuration for a server that stores its data in `directory` and listens on `port`.
     fn configure(self, directory: &Path, port: u16) -> ServerConfig {
-        let Builder { mut config, min_session_timeout_ms, max_session_timeout_ms, .. } = self;
+        let ServerBuilder { mut config, min_session_timeout_ms, max_session_timeout_ms, .. } = self;
         // Apply the session timeout overrides last, because setting the tick resets both bounds.
         config.min_session_timeout_ms = min_session_timeout_ms.unwrap_or(config.min_session_timeout_ms);
         config.max_session_timeout_ms = max_session_timeout_ms.unwrap_or(config.max_session_timeout_ms);
         directory.clone_into(&mut config.data_dir);
         directory.clone_into(&mut config.data_log_dir);
         config.client_address = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        config.four_letter_words = FourLetterWords::parse("*");
+        config.four_letter_words = FourLetterWhitelist::parse("*");
         config.max_client_cnxns = 0;
         // Embedded servers are short-lived, so preallocating 64 MiB per log file would waste disk space.
         config.pre_alloc_kb = 256;
@@ -210,7 +210,7 @@ impl Builder {
 /// Starts a server, retrying while its port is in use. A child process that is being spawned holds copies of a
 /// just-stopped server's sockets until it calls `exec`.
 async fn start(config: &ServerConfig) -> Result<server::Server, EmbeddedError> {
-    for _ in 1..PORT_ATTEMPTS {
+    for _ in 1..MAX_BIND_ATTEMPTS {
         match server::Server::start(config.clone()).await.map_err(EmbeddedError::from) {
             Err(error) if error.is_port_taken() => tokio::time::sleep(PORT_RETRY_DELAY).await,
             outcome => return outcome,

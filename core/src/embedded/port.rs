@@ -11,8 +11,8 @@ use socket2::{Domain, Socket, Type};
 
 /// Lowest port to use. Other software commonly uses the ports below it.
 const MIN_PORT: u32 = 5_000;
-/// First five-digit port. These ports are preferred so that files that list ports have the same length in every
-/// ensemble.
+/// The first five-digit port. Five-digit ports are preferred, so that files that list ports have the same length in
+/// every test run.
 const MIN_FIVE_DIGIT_PORT: u32 = 10_000;
 const PORT_RANGE_END: u32 = 65_536;
 /// Smallest port range that is large enough for tests running in parallel.
@@ -38,9 +38,9 @@ pub fn free() -> io::Result<u16> {
     static ALLOCATOR: Mutex<Option<PortAllocator>> = Mutex::new(None);
     let mut reserved = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
     let ports = reserved.get_or_insert_with(|| {
-        let local = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+        let ephemeral_range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
         // Start at a block derived from the process ID, to avoid probing the blocks of other processes.
-        PortAllocator::new(candidate_range(&local), std::process::id())
+        PortAllocator::new(candidate_range(&ephemeral_range), std::process::id())
     });
     ports.next().ok_or_else(|| io::Error::new(io::ErrorKind::AddrInUse, "no free port on 127.0.0.1"))
 }
@@ -49,8 +49,8 @@ pub fn free() -> io::Result<u16> {
 ///
 /// Avoids the ephemeral range, so that an outgoing connection cannot take the port of a restarting server. If too few
 /// ports lie outside that range, uses all five-digit ports.
-fn candidate_range(local: &str) -> Range<u32> {
-    let mut bounds = local.split_whitespace().map_while(|bound| bound.parse::<u32>().ok());
+fn candidate_range(ephemeral_range: &str) -> Range<u32> {
+    let mut bounds = ephemeral_range.split_whitespace().map_while(|bound| bound.parse::<u32>().ok());
     let (first, last) = (bounds.next().unwrap_or(32_768), bounds.next().unwrap_or(60_999));
     let sides = [MIN_FIVE_DIGIT_PORT..first, last + 1..PORT_RANGE_END, MIN_PORT..first.min(MIN_FIVE_DIGIT_PORT)];
     sides.into_iter().find(|side| side.len() >= MIN_RANGE_LEN).unwrap_or(MIN_FIVE_DIGIT_PORT..PORT_RANGE_END)
@@ -63,7 +63,7 @@ struct PortAllocator {
     next_block: u32,
     untried_blocks: u32,
     /// The first port of each reserved block, and the claim that reserves it.
-    reserved: VecDeque<(u32, BlockClaim)>,
+    reserved: VecDeque<(u32, PortBlockClaim)>,
     /// Remaining ports of the current block.
     remaining: Range<u32>,
 }
@@ -131,7 +131,7 @@ fn bind(port: u16) -> io::Result<Socket> {
 ///
 /// Returns `None` if another process holds the block. Without abstract sockets, every claim succeeds.
 #[cfg(target_os = "linux")]
-fn claim(first: u32) -> Option<BlockClaim> {
+fn claim(first: u32) -> Option<PortBlockClaim> {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     let name = SocketAddr::from_abstract_name(format!("menagerie-ports-{first}"));
@@ -142,10 +142,10 @@ fn claim(first: u32) -> Option<BlockClaim> {
 }
 
 #[cfg(target_os = "linux")]
-type BlockClaim = Option<std::os::unix::net::UnixDatagram>;
+type PortBlockClaim = Option<std::os::unix::net::UnixDatagram>;
 
 #[cfg(not(target_os = "linux"))]
-fn claim(_first: u32) -> Option<BlockClaim> {
+fn claim(_first: u32) -> Option<PortBlockClaim> {
     Some(())
 }
 
@@ -173,9 +173,9 @@ mod tests {
     fn allocators_with_the_same_start_return_different_ports() {
         let range = candidate_range("");
         let [mut one, mut other] = [(); 2].map(|()| PortAllocator::new(range.clone(), 7));
-        let given: std::collections::BTreeSet<u16> =
+        let allocated: std::collections::BTreeSet<u16> =
             (0..100).flat_map(|_| [one.next(), other.next()]).flatten().collect();
-        assert_eq!(given.len(), 200);
+        assert_eq!(allocated.len(), 200);
     }
 
     /// Regression test: a server sometimes failed to start because a newly spawned child process still held the probe

@@ -14,47 +14,47 @@ const BUFFER_SIZE: usize = 64 * 1024;
 
 /// The directions in which a proxy forwards traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LinkState {
+pub(super) struct ProxyLinkState {
     /// Whether bytes flow from the connecting side to the target.
     pub(super) to_target: bool,
     /// Whether bytes flow from the target to the connecting side.
     pub(super) from_target: bool,
 }
 
-impl LinkState {
-    pub(super) const OPEN: LinkState = LinkState { to_target: true, from_target: true };
+impl ProxyLinkState {
+    pub(super) const OPEN: ProxyLinkState = ProxyLinkState { to_target: true, from_target: true };
     /// Blocks both directions silently. Bytes sent meanwhile arrive once the link reopens, as after a network outage.
-    pub(super) const BLOCKED: LinkState = LinkState { to_target: false, from_target: false };
+    pub(super) const BLOCKED: ProxyLinkState = ProxyLinkState { to_target: false, from_target: false };
 }
 
 /// A listening TCP proxy. Dropping it closes all forwarded connections.
 #[derive(Debug)]
-pub(super) struct Proxy {
+pub(super) struct PartitionProxy {
     address: SocketAddr,
-    link_state: watch::Sender<LinkState>,
+    link_state: watch::Sender<ProxyLinkState>,
     _stop: DropGuard,
 }
 
-impl Proxy {
+impl PartitionProxy {
     /// Starts a proxy to `target` on a free port of 127.0.0.1. The target does not have to be listening yet.
-    pub(super) async fn open(target: SocketAddr) -> std::io::Result<Proxy> {
+    pub(super) async fn open(target: SocketAddr) -> std::io::Result<PartitionProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
-        let (link_state, state_rx) = watch::channel(LinkState::OPEN);
+        let (link_state, state_rx) = watch::channel(ProxyLinkState::OPEN);
         let stop = CancellationToken::new();
         let (stopped, tasks) = (stop.clone(), TaskTracker::new());
         let forwarded = tasks.clone();
         tasks.spawn(async move {
             stopped.run_until_cancelled(accept(listener, target, state_rx, &forwarded, &stopped)).await;
         });
-        Ok(Proxy { address, link_state, _stop: stop.drop_guard() })
+        Ok(PartitionProxy { address, link_state, _stop: stop.drop_guard() })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    pub(super) fn set(&self, link_state: LinkState) {
+    pub(super) fn set(&self, link_state: ProxyLinkState) {
         self.link_state.send_replace(link_state);
     }
 }
@@ -62,7 +62,7 @@ impl Proxy {
 async fn accept(
     listener: TcpListener,
     target: SocketAddr,
-    state_rx: watch::Receiver<LinkState>,
+    state_rx: watch::Receiver<ProxyLinkState>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) {
@@ -79,8 +79,9 @@ async fn accept(
     }
 }
 
-/// Forwards one connection until either side closes it, then closes both sides.
-async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Receiver<LinkState>) -> Option<()> {
+/// Forwards one connection until either side closes it, then closes both sides. Connects to `target` only once both
+/// directions are open.
+async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Receiver<ProxyLinkState>) -> Option<()> {
     state_rx.wait_for(|link_state| link_state.to_target && link_state.from_target).await.ok()?;
     let outbound = TcpStream::connect(target).await.ok()?;
     for stream in [&inbound, &outbound] {
@@ -98,8 +99,8 @@ async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Re
 async fn copy_while_open(
     mut from: tcp::OwnedReadHalf,
     mut to: tcp::OwnedWriteHalf,
-    mut state_rx: watch::Receiver<LinkState>,
-    open: fn(&LinkState) -> bool,
+    mut state_rx: watch::Receiver<ProxyLinkState>,
+    open: fn(&ProxyLinkState) -> bool,
 ) -> Option<()> {
     let mut buffer = vec![0; BUFFER_SIZE];
     loop {

@@ -20,7 +20,10 @@ pub fn entry(text: &str) -> Result<Acl, String> {
     let (scheme, rest) = text.split_once(':').ok_or_else(syntax_error)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(syntax_error)?;
     let perms = Perms::parse(letters).ok_or_else(|| {
-        format!("invalid permissions `{letters}`: use c (create), d (delete), r (read), w (write) and a (admin), such as cdrwa")
+        format!(
+            "invalid permissions `{letters}`: use c (create), d (delete), r (read), w (write) and a \
+             (admin), such as cdrwa"
+        )
     })?;
     Ok(Acl::new(perms, scheme, id))
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-/// Maps session ids to client addresses, from `cons` lines such as `
-/// /10.0.0.1:53204[1](queued=0,recved=1,sent=1,sid=0x1000,…)`.
+/// Maps session ids to client addresses, given the output of `cons`. Its lines look like this:
+///
+/// `/10.0.0.1:53204[1](queued=0,recved=1,sent=1,sid=0x1000,…)`
 pub fn addresses(cons: &str) -> BTreeMap<i64, String> {
     let of_line = |line: &str| {
         let (address, rest) = line.trim_start().strip_prefix('/')?.split_once("](")?;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::{self, LinkId};
 
 /// Backlog size limits, in entries and in payload bytes. Above either limit, the caller should stop feeding new inputs.
@@ -13,8 +13,8 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// Zab outputs waiting to be processed, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
-    entries: VecDeque<zab::Output>,
+pub(super) struct OutputBacklog {
+    entries: VecDeque<zab::ZabOutput>,
     bytes: usize,
     /// Number of queued entries for each link that has a snapshot queued. Later packets on such a link must not
     /// overtake the snapshot.
@@ -22,46 +22,46 @@ pub(super) struct Backlog {
     /// Number of queued role changes.
     role_changes: usize,
     /// An output that runs only after all queued entries, and that holds back all later outputs.
-    barrier: Option<zab::Output>,
+    barrier: Option<zab::ZabOutput>,
 }
 
-impl Backlog {
+impl OutputBacklog {
     /// Returns whether `output` must be queued instead of executed immediately.
-    pub(super) fn must_queue(&self, output: &zab::Output) -> bool {
+    pub(super) fn must_queue(&self, output: &zab::ZabOutput) -> bool {
         match output {
-            zab::Output::Committed { .. }
-            | zab::Output::SendSnapshot { .. }
-            | zab::Output::RoleChanged(_)
-            | zab::Output::ForwardedRequest { .. }
-            | zab::Output::RevalidateSession { .. }
-            | zab::Output::SessionRevalidated { .. }
-            | zab::Output::Synced
-            | zab::Output::Resigned => true,
-            zab::Output::Send { link, .. } | zab::Output::Flush { link } | zab::Output::Disconnect { link } => {
-                self.queued_per_link.contains_key(link)
-            }
+            zab::ZabOutput::Committed { .. }
+            | zab::ZabOutput::SendSnapshot { .. }
+            | zab::ZabOutput::RoleChanged(_)
+            | zab::ZabOutput::ForwardedRequest { .. }
+            | zab::ZabOutput::RevalidateSession { .. }
+            | zab::ZabOutput::SessionRevalidated { .. }
+            | zab::ZabOutput::Synced
+            | zab::ZabOutput::Resigned => true,
+            zab::ZabOutput::Send { link, .. }
+            | zab::ZabOutput::Flush { link }
+            | zab::ZabOutput::Disconnect { link } => self.queued_per_link.contains_key(link),
             _ => false,
         }
     }
 
-    pub(super) fn push(&mut self, output: zab::Output) {
+    pub(super) fn push(&mut self, output: zab::ZabOutput) {
         self.bytes += payload_bytes(&output);
-        self.role_changes += usize::from(matches!(output, zab::Output::RoleChanged(_)));
+        self.role_changes += usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
         if let Some(link) = link_of(&output) {
             *self.queued_per_link.entry(link).or_default() += 1;
         }
         self.entries.push_back(output);
     }
 
-    pub(super) fn pop(&mut self) -> Option<zab::Output> {
+    pub(super) fn pop(&mut self) -> Option<zab::ZabOutput> {
         self.pop_if(|_| true)
     }
 
     /// Removes and returns the oldest entry if it satisfies `predicate`.
-    pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::Output) -> bool) -> Option<zab::Output> {
+    pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::ZabOutput) -> bool) -> Option<zab::ZabOutput> {
         let output = self.entries.pop_front_if(|output| predicate(output))?;
         self.bytes -= payload_bytes(&output);
-        self.role_changes -= usize::from(matches!(output, zab::Output::RoleChanged(_)));
+        self.role_changes -= usize::from(matches!(output, zab::ZabOutput::RoleChanged(_)));
         if let Some(link) = link_of(&output)
             && let Some(waiting) = self.queued_per_link.get_mut(&link)
         {
@@ -75,7 +75,7 @@ impl Backlog {
 
     /// Makes `output` the barrier. No more outputs are accepted until the queue has drained and the barrier has been
     /// taken.
-    pub(super) fn set_barrier(&mut self, output: zab::Output) {
+    pub(super) fn set_barrier(&mut self, output: zab::ZabOutput) {
         self.barrier = Some(output);
     }
 
@@ -85,7 +85,7 @@ impl Backlog {
     }
 
     /// Removes and returns the barrier, but only once the queue is empty.
-    pub(super) fn take_barrier(&mut self) -> Option<zab::Output> {
+    pub(super) fn take_barrier(&mut self) -> Option<zab::ZabOutput> {
         if self.entries.is_empty() { self.barrier.take() } else { None }
     }
 
@@ -104,23 +104,22 @@ impl Backlog {
     }
 }
 
-fn payload_bytes(output: &zab::Output) -> usize {
+fn payload_bytes(output: &zab::ZabOutput) -> usize {
     match output {
-        zab::Output::Committed { payload, .. } | zab::Output::Send { packet: Packet::Proposal { payload, .. }, .. } => {
-            payload.len()
-        }
-        zab::Output::ForwardedRequest { request, .. } => request.body.len(),
+        zab::ZabOutput::Committed { payload, .. }
+        | zab::ZabOutput::Send { packet: ZabPacket::Proposal { payload, .. }, .. } => payload.len(),
+        zab::ZabOutput::ForwardedRequest { request, .. } => request.body.len(),
         _ => 0,
     }
 }
 
 /// Returns the link that `output` applies to, if any.
-fn link_of(output: &zab::Output) -> Option<LinkId> {
+fn link_of(output: &zab::ZabOutput) -> Option<LinkId> {
     match output {
-        zab::Output::SendSnapshot { link, .. }
-        | zab::Output::Send { link, .. }
-        | zab::Output::Flush { link }
-        | zab::Output::Disconnect { link } => Some(*link),
+        zab::ZabOutput::SendSnapshot { link, .. }
+        | zab::ZabOutput::Send { link, .. }
+        | zab::ZabOutput::Flush { link }
+        | zab::ZabOutput::Disconnect { link } => Some(*link),
         _ => None,
     }
 }
@@ -130,15 +129,15 @@ mod tests {
     use super::*;
     use crate::wire::Zxid;
 
-    fn send(link: LinkId) -> zab::Output {
-        zab::Output::Send { link, packet: Packet::UpToDate }
+    fn send(link: LinkId) -> zab::ZabOutput {
+        zab::ZabOutput::Send { link, packet: ZabPacket::UpToDate }
     }
 
     #[test]
     fn packets_are_queued_only_behind_a_snapshot_on_the_same_link() {
-        let mut backlog = Backlog::default();
+        let mut backlog = OutputBacklog::default();
         assert!(!backlog.must_queue(&send(1)));
-        backlog.push(zab::Output::SendSnapshot { link: 1, zxid: Zxid(7) });
+        backlog.push(zab::ZabOutput::SendSnapshot { link: 1, zxid: Zxid(7) });
         assert!(backlog.must_queue(&send(1)) && !backlog.must_queue(&send(2)));
         backlog.push(send(1));
         backlog.pop();
@@ -149,11 +148,11 @@ mod tests {
 
     #[test]
     fn barrier_is_released_when_the_queue_is_empty() {
-        let mut backlog = Backlog::default();
-        backlog.push(zab::Output::Synced);
-        backlog.set_barrier(zab::Output::Resigned);
+        let mut backlog = OutputBacklog::default();
+        backlog.push(zab::ZabOutput::Synced);
+        backlog.set_barrier(zab::ZabOutput::Resigned);
         assert!(backlog.has_barrier() && backlog.take_barrier().is_none());
         backlog.pop();
-        assert_eq!((backlog.take_barrier(), backlog.has_barrier()), (Some(zab::Output::Resigned), false));
+        assert_eq!((backlog.take_barrier(), backlog.has_barrier()), (Some(zab::ZabOutput::Resigned), false));
     }
 }

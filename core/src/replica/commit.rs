@@ -13,16 +13,16 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 
 use super::io::FatalError;
-use super::read::{self, Caller};
+use super::read::{self, ReadContext};
 use super::reply::{DeferredReply, ReplyBatch, event_frame, put_reply, sync_reply};
 use super::sessions::accept_response;
-use super::{Output, Proposal, Replica, Request, SessionOwner, SharedState, TxnOrigin, work};
-use crate::state::tree::{Change, DataTree, Outcome};
+use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
+use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::state::watch::WatchEvent;
 use crate::wire::jute::{Decode, Encode, JuteWrite};
 use crate::wire::proto::{MultiResponse, MultiResult};
 use crate::wire::txn::{Txn, TxnRecord};
-use crate::wire::{ErrorCode, EventKind, OpCode, Zxid};
+use crate::wire::{ErrorCode, OpCode, WatchEventType, Zxid};
 use crate::zab;
 
 impl Replica {
@@ -30,12 +30,12 @@ impl Replica {
     ///
     /// Each transaction's reply, and the replies deferred behind it, are queued before the next transaction is applied.
     /// A watch event therefore never overtakes the reply to an earlier request.
-    pub(super) fn commit(&mut self, batch: Vec<Proposal>) {
+    pub(super) fn commit(&mut self, batch: Vec<PendingTxn>) {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
         let mut tree = shared.tree_mut();
         let mut changes = Vec::new();
-        for Proposal { record, origin, deferred } in batch {
+        for PendingTxn { record, origin, deferred } in batch {
             self.work.add(work::of_txn(&record.txn));
             let outcome = apply(&shared, &mut tree, &record, self.is_consistent, &mut changes);
             trigger_watches(&shared, record.header.zxid, &changes, &mut self.replies);
@@ -53,7 +53,7 @@ impl Replica {
         self.leading.close_queue.applied(last);
     }
 
-    fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: Outcome) {
+    fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: TxnOutcome) {
         let zxid = record.header.zxid;
         let session = record.header.client_id;
         let closed = matches!(record.txn, Txn::CloseSession { .. });
@@ -61,9 +61,10 @@ impl Replica {
             self.clients.sessions.remove(session);
             if let Some(SessionOwner::Local { conn, .. }) = self.clients.owners.remove(session) {
                 self.clients.connections.remove(conn);
-                // The connection that requested the close gets its reply below. Any other is closed without a reply.
+                // Close the session's connection without a reply, unless it requested the close and gets its reply
+                // below.
                 if !matches!(origin, TxnOrigin::Request { conn: requester, .. } if *requester == conn) {
-                    self.outputs.push_back(Output::Close { conn });
+                    self.outputs.push_back(ReplicaOutput::Close { conn });
                 }
             }
         }
@@ -71,12 +72,12 @@ impl Replica {
             TxnOrigin::Internal => {}
             TxnOrigin::Connect { conn, timeout_ms, read_only } => {
                 let response = accept_response(session, timeout_ms, read_only);
-                self.outputs.push_back(Output::Connected { conn, response });
+                self.outputs.push_back(ReplicaOutput::Connected { conn, response });
             }
             // The session has moved to another member, so close the old connection without a reply.
             TxnOrigin::Request { conn, .. } if !self.is_leader() && is_session_moved(&record.txn) => {
                 self.on_disconnected(conn);
-                self.outputs.push_back(Output::Close { conn });
+                self.outputs.push_back(ReplicaOutput::Close { conn });
             }
             // Send no more replies on a connection that is being closed.
             TxnOrigin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
@@ -98,12 +99,12 @@ fn is_session_moved(txn: &Txn) -> bool {
 /// Applies one transaction to the tree and the session table. The tree's digest is verified only if `is_consistent`,
 /// because a tree loaded from a fuzzy snapshot may be ahead of the log.
 fn apply(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &mut DataTree,
     record: &TxnRecord,
     is_consistent: bool,
-    changes: &mut Vec<Change>,
-) -> Outcome {
+    changes: &mut Vec<TreeChange>,
+) -> TxnOutcome {
     let header = &record.header;
     let outcome = tree.apply(header, &record.txn, changes);
     match record.txn {
@@ -120,7 +121,13 @@ fn apply(
         && digest.tree_digest as u64 != tree.digest()
     {
         shared.counters().count_mismatch();
-        tracing::error!(zxid = %header.zxid, expected = digest.tree_digest, actual = tree.digest(), "tree digest mismatch");
+        tracing::error!(
+            zxid = %header.zxid,
+            expected = digest.tree_digest,
+            actual = tree.digest(),
+            "tree digest mismatch: this server's data may have diverged, but it keeps serving; save a copy of its \
+             snapshots and logs, and report this"
+        );
     }
     // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
     let is_ephemeral_batch = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
@@ -130,7 +137,7 @@ fn apply(
     outcome
 }
 
-fn trigger_watches(shared: &SharedState, zxid: Zxid, changes: &[Change], replies: &mut ReplyBatch) {
+fn trigger_watches(shared: &SharedReplicaState, zxid: Zxid, changes: &[TreeChange], replies: &mut ReplyBatch) {
     if changes.is_empty() {
         return;
     }
@@ -140,7 +147,8 @@ fn trigger_watches(shared: &SharedState, zxid: Zxid, changes: &[Change], replies
     }
     let sink = shared.sink();
     for change in changes {
-        let (Change::Created { acl, .. } | Change::Deleted { acl, .. } | Change::DataChanged { acl, .. }) = change
+        let (TreeChange::Created { acl, .. } | TreeChange::Deleted { acl, .. } | TreeChange::DataChanged { acl, .. }) =
+            change
         else {
             continue;
         };
@@ -149,8 +157,8 @@ fn trigger_watches(shared: &SharedState, zxid: Zxid, changes: &[Change], replies
         let mut deliver = |watchers: &BTreeSet<u64>, event: WatchEvent<'_>| {
             let acl = match (event.kind, change) {
                 (
-                    EventKind::NodeChildrenChanged,
-                    Change::Created { parent_acl, .. } | Change::Deleted { parent_acl, .. },
+                    WatchEventType::NodeChildrenChanged,
+                    TreeChange::Created { parent_acl, .. } | TreeChange::Deleted { parent_acl, .. },
                 ) => parent_acl,
                 _ => acl,
             };
@@ -158,53 +166,53 @@ fn trigger_watches(shared: &SharedState, zxid: Zxid, changes: &[Change], replies
             sink.deliver(event.kind, watchers, acl, event_frame(zxid, event.kind.code(), event.path));
         };
         match change {
-            Change::Created { path, .. } => watches.created(path, &mut deliver),
-            Change::Deleted { path, .. } => watches.deleted(path, &mut deliver),
-            Change::DataChanged { path, .. } => watches.data_changed(path, &mut deliver),
-            Change::AclChanged { .. } => {}
+            TreeChange::Created { path, .. } => watches.created(path, &mut deliver),
+            TreeChange::Deleted { path, .. } => watches.deleted(path, &mut deliver),
+            TreeChange::DataChanged { path, .. } => watches.data_changed(path, &mut deliver),
+            TreeChange::AclChanged { .. } => {}
         }
     }
 }
 
-fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) {
-    let err = if let Outcome::Failed(err) = outcome { err } else { ErrorCode::Ok };
+fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: TxnOutcome) {
+    let err = if let TxnOutcome::Failed(err) = outcome { err } else { ErrorCode::Ok };
     put_reply(out, xid, zxid, err.code(), |out| match outcome {
-        Outcome::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
-        Outcome::Created { path, stat } => {
+        TxnOutcome::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
+        TxnOutcome::Created { path, stat } => {
             out.put_str(&path);
             stat.encode(out);
         }
-        Outcome::DataSet { stat } | Outcome::AclSet { stat } => {
+        TxnOutcome::DataSet { stat } | TxnOutcome::AclSet { stat } => {
             if let Txn::Reconfig { data, .. } = txn {
                 out.put_buffer(data.as_deref());
             }
             stat.encode(out);
         }
-        Outcome::Multi(results) => {
+        TxnOutcome::Multi(results) => {
             let txns = if let Txn::Multi(txns) = txn { txns.as_slice() } else { &[] };
             let results = results.into_iter().zip(txns).map(|(outcome, txn)| multi_result(txn, outcome));
             MultiResponse { results: results.collect() }.encode(out);
         }
-        Outcome::Deleted
-        | Outcome::Checked
-        | Outcome::Failed(_)
-        | Outcome::SessionCreated { .. }
-        | Outcome::SessionClosed => {}
+        TxnOutcome::Deleted
+        | TxnOutcome::Checked
+        | TxnOutcome::Failed(_)
+        | TxnOutcome::SessionCreated { .. }
+        | TxnOutcome::SessionClosed => {}
     });
 }
 
 /// Converts the outcome of one operation to its multi result. A plain create returns only the path; other creates also
 /// return the `Stat`, as in ZooKeeper 3.8.2 and later.
-fn multi_result(txn: &Txn, outcome: Outcome) -> MultiResult {
+fn multi_result(txn: &Txn, outcome: TxnOutcome) -> MultiResult {
     match outcome {
-        Outcome::Created { path, stat } => MultiResult::Created {
+        TxnOutcome::Created { path, stat } => MultiResult::Created {
             path: path.to_string(),
             stat: (!matches!(txn, Txn::Create(false, _))).then_some(stat),
         },
-        Outcome::DataSet { stat } | Outcome::AclSet { stat } => MultiResult::DataSet { stat },
-        Outcome::Deleted => MultiResult::Deleted,
-        Outcome::Failed(err) => MultiResult::Error { err: err.code() },
-        Outcome::Checked | Outcome::Multi(_) | Outcome::SessionCreated { .. } | Outcome::SessionClosed => {
+        TxnOutcome::DataSet { stat } | TxnOutcome::AclSet { stat } => MultiResult::DataSet { stat },
+        TxnOutcome::Deleted => MultiResult::Deleted,
+        TxnOutcome::Failed(err) => MultiResult::Error { err: err.code() },
+        TxnOutcome::Checked | TxnOutcome::Multi(_) | TxnOutcome::SessionCreated { .. } | TxnOutcome::SessionClosed => {
             MultiResult::Checked
         }
     }
@@ -230,9 +238,9 @@ impl Replica {
     }
 
     /// Returns whether the backlog may be processed. Processing pauses while the state is being reloaded or a snapshot
-    /// is about to be taken, and stops after a fatal error.
+    /// for a learner is about to be taken, and stops after a fatal error.
     fn can_process_backlog(&self) -> bool {
-        self.replacing.is_none() && !self.snapshot_pending && !self.failed
+        self.pending_reload.is_none() && !self.snapshot_pending && !self.failed
     }
 
     /// Drains Zab's outputs. Each one is executed immediately, queued in the backlog, or made the backlog's barrier.
@@ -248,7 +256,7 @@ impl Replica {
             self.touch_on_arrival(&output);
             if self.backlog.must_queue(&output) {
                 self.backlog.push(output);
-            } else if is_barrier(&output) && self.replacing.is_none() && !self.backlog.is_empty() {
+            } else if is_barrier(&output) && self.pending_reload.is_none() && !self.backlog.is_empty() {
                 self.backlog.set_barrier(output);
             } else {
                 self.execute_output(output);
@@ -262,8 +270,8 @@ impl Replica {
         let mut batch = Vec::new();
         let mut projected_work = self.work.total();
         while projected_work < until
-            && let Some(zab::Output::Committed { zxid, payload }) =
-                self.backlog.pop_if(|output| matches!(output, zab::Output::Committed { .. }))
+            && let Some(zab::ZabOutput::Committed { zxid, payload }) =
+                self.backlog.pop_if(|output| matches!(output, zab::ZabOutput::Committed { .. }))
         {
             match self.committed_proposal(zxid, &payload) {
                 Ok(proposal) => {
@@ -287,46 +295,46 @@ impl Replica {
         true
     }
 
-    fn execute_output(&mut self, output: zab::Output) {
+    fn execute_output(&mut self, output: zab::ZabOutput) {
         match output {
-            zab::Output::Persist { seq: ticket, write } => {
+            zab::ZabOutput::Persist { seq, write } => {
                 let replaces = match &write {
                     zab::DiskWrite::InstallSnapshot { .. } => true,
-                    zab::DiskWrite::Truncate { to } => self.replacing.is_some() || *to < self.applied,
+                    zab::DiskWrite::Truncate { to } => self.pending_reload.is_some() || *to < self.applied,
                     _ => false,
                 };
-                self.outputs.push_back(Output::Persist { ticket, write });
+                self.outputs.push_back(ReplicaOutput::Persist { seq, write });
                 if replaces {
-                    self.replacing = Some(ticket);
-                    self.outputs.push_back(Output::ReplaceState { ticket });
+                    self.pending_reload = Some(seq);
+                    self.outputs.push_back(ReplicaOutput::ReplaceState { seq });
                 }
             }
-            zab::Output::SendSnapshot { .. } => {
+            zab::ZabOutput::SendSnapshot { .. } => {
                 self.snapshot_pending = true;
-                self.outputs.push_back(Output::Zab(output));
+                self.outputs.push_back(ReplicaOutput::Zab(output));
             }
-            zab::Output::RoleChanged(role) => self.on_role_changed(role),
-            zab::Output::ForwardedRequest { link, request } => self.on_forwarded_request(link, request),
-            zab::Output::SessionsTouched(touches) => self.on_sessions_touched(touches),
-            zab::Output::RevalidateSession { link, session, timeout_ms } => {
+            zab::ZabOutput::RoleChanged(role) => self.on_role_changed(role),
+            zab::ZabOutput::ForwardedRequest { link, request } => self.on_forwarded_request(link, request),
+            zab::ZabOutput::SessionsTouched(touches) => self.on_sessions_touched(touches),
+            zab::ZabOutput::RevalidateSession { link, session, timeout_ms } => {
                 self.revalidate_session(link, session, timeout_ms);
             }
-            zab::Output::SessionRevalidated { session, valid } => self.on_revalidated(session, valid),
-            zab::Output::Synced => self.on_synced(),
-            zab::Output::Activated(_) => {
+            zab::ZabOutput::SessionRevalidated { session, valid } => self.on_revalidated(session, valid),
+            zab::ZabOutput::Synced => self.on_synced(),
+            zab::ZabOutput::Activated(_) => {
                 // If the state is being reloaded, the config znode is updated when the reload finishes.
-                if self.replacing.is_none() {
+                if self.pending_reload.is_none() {
                     self.update_config_znode();
                 }
-                self.outputs.push_back(Output::Zab(output));
+                self.outputs.push_back(ReplicaOutput::Zab(output));
             }
-            other => self.outputs.push_back(Output::Zab(other)),
+            other => self.outputs.push_back(ReplicaOutput::Zab(other)),
         }
     }
 
     /// Returns the proposal for a committed zxid: the one kept by this leader, or else one decoded from `payload`.
     /// Returns `None` if the transaction is already applied.
-    fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<Proposal>, FatalError> {
+    fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<PendingTxn>, FatalError> {
         if let Some(own) = self.leading.proposals.pop_front_if(|proposal| proposal.record.header.zxid == zxid) {
             return Ok(Some(own));
         }
@@ -339,23 +347,23 @@ impl Replica {
             return Err(FatalError::ZxidMismatch { zxid, header_zxid });
         }
         let (origin, deferred) = self.forwarded_origin(&mut record);
-        Ok(Some(Proposal { record, origin, deferred }))
+        Ok(Some(PendingTxn { record, origin, deferred }))
     }
 
-    fn fail(&mut self, before: Vec<Proposal>, error: FatalError) {
-        self.commit(before);
+    fn fail(&mut self, batch: Vec<PendingTxn>, error: FatalError) {
+        self.commit(batch);
         self.failed = true;
-        self.outputs.push_back(Output::FatalError(error));
+        self.outputs.push_back(ReplicaOutput::FatalError(error));
     }
 }
 
 /// Returns whether `output` must wait until all earlier commits are applied, and must also hold back all later outputs
 /// so that disk writes stay in order.
-fn is_barrier(output: &zab::Output) -> bool {
+fn is_barrier(output: &zab::ZabOutput) -> bool {
     matches!(
         output,
-        zab::Output::Persist { write: zab::DiskWrite::Truncate { .. } | zab::DiskWrite::InstallSnapshot { .. }, .. }
-            | zab::Output::Activated(_)
+        zab::ZabOutput::Persist { write: zab::DiskWrite::Truncate { .. } | zab::DiskWrite::InstallSnapshot { .. }, .. }
+            | zab::ZabOutput::Activated(_)
     )
 }
 
@@ -381,7 +389,7 @@ impl Replica {
     /// Produces `reply` from `tree`. The caller holds the tree lock, so the reply follows the events for all changes
     /// that it shows, and precedes any event from a watch that it sets.
     pub(super) fn send_deferred_reply(&mut self, tree: &DataTree, reply: DeferredReply) {
-        let (DeferredReply::Ready { conn, .. } | DeferredReply::Read(Request { conn, .. })) = reply;
+        let (DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. })) = reply;
         // Skip a connection that is being closed. The reply could overtake an earlier request that was dropped, and a
         // read could leak a watch.
         if !self.clients.connections.contains(conn) {
@@ -393,8 +401,8 @@ impl Replica {
             DeferredReply::Ready { xid, answer, .. } => {
                 out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer));
             }
-            DeferredReply::Read(Request { session, xid, op, ids, body, .. }) => {
-                let caller = Caller { conn, session, ids: &ids, auth: &self.config.auth };
+            DeferredReply::Read(ReplicaRequest { session, xid, op, ids, body, .. }) => {
+                let caller = ReadContext { conn, session, ids: &ids, auth: &self.config.auth };
                 read::serve_read(&self.shared, tree, caller, xid, op, &body, out);
             }
         }

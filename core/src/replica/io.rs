@@ -1,14 +1,14 @@
 //! The inputs and outputs through which a caller drives a `Replica`.
 
-use super::{ConnId, Request};
+use super::{ConnId, ReplicaRequest};
 use crate::wire::Zxid;
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::{ConnectRequest, ConnectResponse};
-use crate::zab::{self, Role, WriteSeq};
+use crate::zab::{self, WriteSeq, ZabRole};
 
 /// An event for the replica to handle.
 #[derive(Debug)]
-pub enum Input {
+pub enum ReplicaInput {
     /// A client's connect request, which opens or resumes a session.
     Connect {
         /// The client's connection.
@@ -20,8 +20,8 @@ pub enum Input {
     /// [`super::read::estimate_reply_bytes`] returns `Some`. Such a read is answered after all earlier requests and
     /// does not see the effect of later ones.
     Request(
-        /// The request.
-        Request,
+        /// The client's request, with its connection, session and identities.
+        ReplicaRequest,
     ),
     /// Activity on client connections, which keeps their sessions alive.
     Touched(
@@ -33,61 +33,64 @@ pub enum Input {
         /// The closed connection.
         conn: ConnId,
     },
-    /// Every [`Output::Persist`] up to and including `through` is durable.
+    /// Every [`ReplicaOutput::Persist`] up to and including `through` is durable.
     Persisted {
         /// The sequence number of the last durable write.
         through: WriteSeq,
     },
-    /// The state was reloaded from disk, as requested by [`Output::ReplaceState`], and passed to
-    /// [`super::SharedState::replace`].
+    /// The state was reloaded from disk, as requested by [`ReplicaOutput::ReplaceState`], and passed to
+    /// [`super::SharedReplicaState::replace`].
     StateReplaced {
-        /// The sequence number from that [`Output::ReplaceState`].
+        /// The sequence number from that [`ReplicaOutput::ReplaceState`].
         through: WriteSeq,
     },
-    /// A message or link event from another member. Disk, timer and client events use the other variants.
+    /// An input that is passed on to Zab, such as a packet, a link event or a request to resign. Completed disk writes,
+    /// ticks and client events use the other variants.
     Zab(
         /// The input for Zab.
-        zab::Input,
+        zab::ZabInput,
     ),
-    /// The deadline from [`super::Replica::poll_timeout`] has passed. Deliver any pending [`Input::Touched`] first.
+    /// The deadline from [`super::Replica::poll_timeout`] has passed. Deliver any pending [`ReplicaInput::Touched`]
+    /// first.
     Tick,
 }
 
 /// An action for the replica's caller to perform. Outputs must be performed in order.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Output {
-    /// Perform a disk write after all earlier ones, and send [`Input::Persisted`] once it is durable. A standalone
-    /// server only appends transactions (header, record and digest).
+pub enum ReplicaOutput {
+    /// Perform a disk write after all earlier ones, and send [`ReplicaInput::Persisted`] once it is durable. A
+    /// standalone server only appends transactions (header, record and digest).
     Persist {
         /// The write's sequence number, one higher than that of the previous write.
-        ticket: WriteSeq,
+        seq: WriteSeq,
         /// The write to perform.
         write: zab::DiskWrite,
     },
-    /// Reload the state from disk exactly as of the preceding write, call [`super::SharedState::replace`], and then
-    /// send [`Input::StateReplaced`]. No client is served in the meantime.
+    /// Reload the state from disk exactly as of the preceding write, call [`super::SharedReplicaState::replace`], and
+    /// then send [`ReplicaInput::StateReplaced`]. No client is served in the meantime.
     ReplaceState {
         /// The sequence number of the preceding write.
-        ticket: WriteSeq,
+        seq: WriteSeq,
     },
-    /// Connect to, send to or disconnect from another member.
+    /// Perform a Zab action that the replica does not handle itself, such as sending a packet or a snapshot to another
+    /// member, or saving a new configuration.
     Zab(
-        /// The network action that Zab requested.
-        zab::Output,
+        /// The action that Zab requested.
+        zab::ZabOutput,
     ),
     /// The member's role has changed. A member in leader election has no client connections, except in read-only mode
-    /// (see [`Output::ReadOnly`]).
+    /// (see [`ReplicaOutput::ReadOnly`]).
     RoleChanged(
         /// The new role.
-        Role,
+        ZabRole,
     ),
     /// The member, which has no leader, has entered or left read-only mode.
     ReadOnly(
         /// Whether read-only mode is now active.
         bool,
     ),
-    /// Send the response to an [`Input::Connect`]. A timeout of 0 rejects the session; close the connection after
-    /// sending it.
+    /// Send the response to a [`ReplicaInput::Connect`]. A timeout of 0 rejects the session; close the connection
+    /// after sending it.
     Connected {
         /// The client's connection.
         conn: ConnId,
@@ -112,7 +115,8 @@ pub enum Output {
 pub enum FatalError {
     /// The transaction cannot be decoded by this version of Menagerie.
     #[error(
-        "cannot decode committed transaction {zxid}: {reason}; check whether this member runs an older version than the others"
+        "cannot decode committed transaction {zxid}: {reason}; check whether this member runs an older version \
+         than the others"
     )]
     Undecodable {
         /// The zxid under which the transaction was committed.

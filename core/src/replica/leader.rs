@@ -12,15 +12,17 @@ use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
 use super::sessions::DeferredRequest;
 use super::validate::WriteValidator;
-use super::{Output, Proposal, Replica, ReplicaConfig, Request, SessionOwner, Timestamp, TxnOrigin, work};
+use super::{
+    PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin, work,
+};
 use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{PathOnly, ReconfigRequest};
+use crate::wire::proto::{PathRecord, ReconfigRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, StatPersisted, Zxid};
-use crate::zab::{self, LinkId, Role};
+use crate::zab::{self, LinkId, ZabRole};
 
 /// A session revalidation result for a learner, held back until the zxid `after` is applied.
 #[derive(Debug)]
@@ -32,8 +34,8 @@ pub(super) struct RevalidationReply {
 }
 
 impl Replica {
-    /// Handles a request forwarded by a learner. Every forwarded write produces exactly one transaction, even if only
-    /// an error transaction, because the learner waits for it.
+    /// Handles a request forwarded by a learner. Unless this leadership is ending, a forwarded write always produces a
+    /// transaction, if only an error transaction, because the learner waits for it.
     pub(super) fn on_forwarded_request(&mut self, link: LinkId, forwarded: ForwardedRequest) {
         if !self.may_propose() {
             return;
@@ -53,14 +55,14 @@ impl Replica {
                 }
                 Err(_) => self.reject_forwarded(session, cxid, ErrorCode::MarshallingError),
             },
-            Some(OpCode::Sync) => self.peer.handle(now.monotonic_ms, zab::Input::AnswerSync { link }),
+            Some(OpCode::Sync) => self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link }),
             _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
                 self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
             Some(op) if route(op.code()).0 == RequestRoute::Replica => {
                 let ids = ids.unwrap_or_default().into();
-                let txn = self.prepare(now, &Request { conn: 0, session, ids, xid: cxid, op, body });
+                let txn = self.prepare(now, &ReplicaRequest { conn: 0, session, ids, xid: cxid, op, body });
                 self.propose(now, session, cxid, txn, TxnOrigin::Internal);
             }
             _ => self.reject_forwarded(session, cxid, ErrorCode::Unimplemented),
@@ -73,9 +75,9 @@ impl Replica {
 
     /// Touches the session of a forwarded request or revalidation on arrival, so that time spent in the backlog cannot
     /// expire the session.
-    pub(super) fn touch_on_arrival(&mut self, output: &zab::Output) {
-        let (zab::Output::ForwardedRequest { request: ForwardedRequest { session, .. }, .. }
-        | zab::Output::RevalidateSession { session, .. }) = output
+    pub(super) fn touch_on_arrival(&mut self, output: &zab::ZabOutput) {
+        let (zab::ZabOutput::ForwardedRequest { request: ForwardedRequest { session, .. }, .. }
+        | zab::ZabOutput::RevalidateSession { session, .. }) = output
         else {
             return;
         };
@@ -111,7 +113,7 @@ impl Replica {
                 self.clients.owners.insert(session, SessionOwner::Learner(link))
         {
             self.clients.connections.remove(conn);
-            self.outputs.push_back(Output::Close { conn });
+            self.outputs.push_back(ReplicaOutput::Close { conn });
         }
         let after = self.last_proposed();
         self.leading.revalidation_replies.push_back(RevalidationReply { after, link, session, valid });
@@ -121,7 +123,7 @@ impl Replica {
     pub(super) fn send_revalidation_replies(&mut self, applied: Zxid) {
         while let Some(reply) = self.leading.revalidation_replies.pop_front_if(|reply| reply.after <= applied) {
             let RevalidationReply { link, session, valid, .. } = reply;
-            self.peer.handle(self.now.monotonic_ms, zab::Input::SessionRevalidated { link, session, valid });
+            self.peer.handle(self.now.monotonic_ms, zab::ZabInput::SessionRevalidated { link, session, valid });
         }
     }
 }
@@ -130,14 +132,14 @@ impl Replica {
 const ENTRY_OVERHEAD: usize = 32 + 12;
 
 impl Replica {
-    pub(super) fn on_request(&mut self, now: Timestamp, request: Request) {
-        let Request { conn, session, xid, op, .. } = request;
+    pub(super) fn on_request(&mut self, now: Timestamp, request: ReplicaRequest) {
+        let ReplicaRequest { conn, session, xid, op, .. } = request;
         if self.local_owner(session) != Some(conn) {
             // The session has ended or moved to another connection, so close this one without a reply.
-            self.outputs.push_back(Output::Close { conn });
+            self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
-        if self.role == Role::Looking {
+        if self.role == ZabRole::Looking {
             return self.on_read_only_request(request);
         }
         if !self.may_propose() {
@@ -162,7 +164,7 @@ impl Replica {
                 self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
             }
             OpCode::CloseSession => self.close_session(session, xid, origin),
-            // Reconfig is the only write that consumes no zxid when it cannot be decoded.
+            // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
             OpCode::Reconfig if decode_body::<ReconfigRequest>(&request.body).is_err() => {
                 let answer = Err(ErrorCode::MarshallingError);
                 self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
@@ -175,7 +177,7 @@ impl Replica {
     }
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`].
-    pub(super) fn prepare(&mut self, now: Timestamp, request: &Request) -> Txn {
+    pub(super) fn prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Txn {
         self.leading.pending.begin();
         let prepared = self.try_prepare(now, request);
         let txn = prepared.unwrap_or_else(|code| {
@@ -186,7 +188,7 @@ impl Replica {
         txn
     }
 
-    fn try_prepare(&mut self, now: Timestamp, request: &Request) -> Result<Txn, ErrorCode> {
+    fn try_prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
         }
@@ -196,14 +198,14 @@ impl Replica {
         let write = WriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
             WriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
-            _ => Ensemble::default(),
+            _ => EnsembleConfig::default(),
         };
         let tree = self.shared.tree();
-        let mut scope = WriteValidator {
+        let mut validator = WriteValidator {
             config: &self.config,
             tree: &tree,
             pending: &mut self.leading.pending,
-            quota_log: &mut self.leading.quota_log,
+            quota_warnings: &mut self.leading.quota_warnings,
             session: request.session,
             ids: &request.ids,
             acl_bytes_left: self.config.max_txn_bytes,
@@ -211,13 +213,13 @@ impl Replica {
             now,
         };
         match write {
-            WriteRequest::Create { op, mode, request, ttl_ms } => scope.create(op, mode, request, ttl_ms),
-            WriteRequest::Delete(delete) => scope.delete(&delete),
-            WriteRequest::SetData(set) => scope.set_data(set),
-            WriteRequest::SetAcl(set) => scope.set_acl(set),
-            WriteRequest::Reap(node) => scope.reap(&node.path),
-            WriteRequest::Reconfig(_) => scope.reconfig(&members),
-            WriteRequest::Multi(multi) => scope.multi(multi),
+            WriteRequest::Create { op, mode, request, ttl_ms } => validator.create(op, mode, request, ttl_ms),
+            WriteRequest::Delete(delete) => validator.delete(&delete),
+            WriteRequest::SetData(set) => validator.set_data(set),
+            WriteRequest::SetAcl(set) => validator.set_acl(set),
+            WriteRequest::Reap(node) => validator.reap(&node.path),
+            WriteRequest::Reconfig(_) => validator.reconfig(&members),
+            WriteRequest::Multi(multi) => validator.multi(multi),
         }
     }
 
@@ -241,8 +243,8 @@ impl Replica {
         self.propose(now, session, cxid, Txn::CloseSession { paths }, origin);
     }
 
-    /// Returns whether writes may be proposed. They may not after Zab has rejected a proposal, or while a role change
-    /// is queued.
+    /// Returns whether writes may be proposed. Returns `false` after Zab has rejected a proposal, or while a role
+    /// change is queued.
     pub(super) fn may_propose(&self) -> bool {
         !self.leading.proposal_rejected && !self.backlog.has_role_change()
     }
@@ -255,11 +257,11 @@ impl Replica {
         if entry.len() > self.config.max_txn_bytes {
             // An oversized log entry could not be read back, and would prevent every member from restarting.
             self.leading.pending.roll_back();
-            let refused = Txn::Error { err: ErrorCode::MarshallingError.code() };
-            (record, entry) = self.encode_txn(now, session, cxid, refused);
+            let rejection = Txn::Error { err: ErrorCode::MarshallingError.code() };
+            (record, entry) = self.encode_txn(now, session, cxid, rejection);
         }
         match self.peer.propose(now.monotonic_ms, &entry) {
-            Ok(_) => self.leading.proposals.push_back(Proposal { record, origin, deferred: Vec::new() }),
+            Ok(_) => self.leading.proposals.push_back(PendingTxn { record, origin, deferred: Vec::new() }),
             // This leadership is ending, which will close all client connections.
             Err(error) => {
                 tracing::info!(error = %error, "cannot propose write; dropping requests until the role changes");
@@ -295,12 +297,12 @@ const MAX_REAP_BATCH: usize = 10_000;
 /// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader
 /// scans for them periodically and deletes them at a limited rate.
 #[derive(Debug)]
-pub(super) struct Reaper {
+pub(super) struct ZnodeReaper {
     found: VecDeque<String>,
     /// Progress of the current scan, which can span several event-loop iterations.
-    scan: ScanState,
-    /// Rate limiter state: when the current round of deletions began, in monotonic milliseconds, and how many it has
-    /// made.
+    scan: ReaperScan,
+    /// When the current round of deletions began, in monotonic milliseconds. Together with `deleted`, the number of
+    /// deletions since then, it enforces the rate limit.
     since_ms: u64,
     deleted: u64,
     next_scan_ms: u64,
@@ -309,18 +311,18 @@ pub(super) struct Reaper {
 
 /// The progress of a scan for expired znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ScanState {
+enum ReaperScan {
     /// No scan is in progress.
     Idle,
     /// The scan resumes after this cursor, or from the start if it is `None`.
     After(Option<ReaperCursor>),
 }
 
-impl Reaper {
+impl ZnodeReaper {
     pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
-        Reaper {
+        ZnodeReaper {
             found: VecDeque::new(),
-            scan: ScanState::Idle,
+            scan: ReaperScan::Idle,
             since_ms: 0,
             deleted: 0,
             next_scan_ms: now.monotonic_ms + config.container_check_interval_ms,
@@ -331,9 +333,9 @@ impl Reaper {
     /// Returns when the reaper next has work to do, in monotonic milliseconds.
     pub(super) fn next_due_ms(&self) -> u64 {
         match self.scan {
-            ScanState::After(_) => 0,
-            ScanState::Idle if self.found.is_empty() => self.next_scan_ms,
-            ScanState::Idle => self.next_deletion_ms(),
+            ReaperScan::After(_) => 0,
+            ReaperScan::Idle if self.found.is_empty() => self.next_scan_ms,
+            ReaperScan::Idle => self.next_deletion_ms(),
         }
     }
 
@@ -351,17 +353,17 @@ impl Reaper {
 impl Replica {
     /// Scans for expired znodes and proposes the deletions that are due, within one iteration's work budget.
     pub(super) fn reap(&mut self, now: Timestamp) {
-        if self.leading.reaper.scan == ScanState::Idle
+        if self.leading.reaper.scan == ReaperScan::Idle
             && self.leading.reaper.found.is_empty()
             && now.monotonic_ms >= self.leading.reaper.next_scan_ms
         {
-            self.leading.reaper.scan = ScanState::After(None);
+            self.leading.reaper.scan = ReaperScan::After(None);
         }
-        if let ScanState::After(cursor) = self.leading.reaper.scan {
+        if let ReaperScan::After(cursor) = self.leading.reaper.scan {
             self.scan(now, cursor);
         }
         let until = self.work.total().saturating_add(self.config.work_per_iteration);
-        while self.leading.reaper.scan == ScanState::Idle
+        while self.leading.reaper.scan == ReaperScan::Idle
             && self.work.total() < until
             && let Some(path) = self.leading.reaper.take_due(now)
         {
@@ -372,13 +374,13 @@ impl Replica {
             }
             self.leading.reaper.deleted += 1;
             tracing::info!(path, "deleting expired container or TTL znode");
-            let request = Request {
+            let request = ReplicaRequest {
                 conn: 0,
                 session: 0,
                 ids: [].into(),
                 xid: 0,
                 op: OpCode::DeleteContainer,
-                body: PathOnly { path }.to_bytes(),
+                body: PathRecord { path }.to_bytes(),
             };
             let txn = self.prepare(now, &request);
             self.propose(now, 0, 0, txn, TxnOrigin::Internal);
@@ -406,10 +408,10 @@ impl Replica {
         self.work.add(self.config.work_per_iteration - left);
         let is_full = self.leading.reaper.found.len() == MAX_REAP_BATCH;
         if left == 0 && !is_full {
-            self.leading.reaper.scan = ScanState::After(last);
+            self.leading.reaper.scan = ReaperScan::After(last);
             return;
         }
-        self.leading.reaper.scan = ScanState::Idle;
+        self.leading.reaper.scan = ReaperScan::Idle;
         self.leading.reaper.next_scan_ms =
             now.monotonic_ms + if is_full { 0 } else { self.config.container_check_interval_ms };
         // Start no earlier than the previous round's next deletion time, so that the rate limit holds across scans.

@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use super::reply::DeferredReply;
 use super::request::{WriteRequest, decode_body};
-use super::{ConnId, Output, Replica, ReplicaConfig, Request, SessionOwner, Timestamp, TxnOrigin};
+use super::{ConnId, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
 use crate::wire::jute::Encode;
-use crate::wire::proto::{MultiOp, MultiRequest, PathOnly};
+use crate::wire::proto::{MultiOp, MultiRequest, PathRecord};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode};
@@ -17,7 +17,7 @@ use crate::zab;
 
 /// A client that is waiting for the leader to revalidate its session.
 #[derive(Debug)]
-pub(super) struct Revalidation {
+pub(super) struct PendingRevalidation {
     pub(super) conn: ConnId,
     pub(super) timeout_ms: i32,
     pub(super) read_only: Option<bool>,
@@ -25,21 +25,21 @@ pub(super) struct Revalidation {
 
 /// Pending revalidations, indexed by session id and by connection.
 #[derive(Debug, Default)]
-pub(super) struct Revalidations {
-    waiting: BTreeMap<i64, Revalidation>,
+pub(super) struct PendingRevalidations {
+    waiting: BTreeMap<i64, PendingRevalidation>,
     sessions: BTreeMap<ConnId, i64>,
 }
 
-impl Revalidations {
+impl PendingRevalidations {
     /// Adds a revalidation and returns the earlier one for the same session, if any.
-    fn insert(&mut self, session: i64, revalidation: Revalidation) -> Option<Revalidation> {
+    fn insert(&mut self, session: i64, revalidation: PendingRevalidation) -> Option<PendingRevalidation> {
         let earlier = self.remove(session);
         self.sessions.insert(revalidation.conn, session);
         self.waiting.insert(session, revalidation);
         earlier
     }
 
-    fn remove(&mut self, session: i64) -> Option<Revalidation> {
+    fn remove(&mut self, session: i64) -> Option<PendingRevalidation> {
         let waiting = self.waiting.remove(&session)?;
         self.sessions.remove(&waiting.conn);
         Some(waiting)
@@ -52,14 +52,14 @@ impl Revalidations {
         }
     }
 
-    pub(super) fn into_values(self) -> impl Iterator<Item = Revalidation> {
+    pub(super) fn into_values(self) -> impl Iterator<Item = PendingRevalidation> {
         self.waiting.into_values()
     }
 }
 
-/// A client request that is waiting on a learner.
+/// A client request that a learner has received and not yet answered.
 #[derive(Debug)]
-pub(super) enum PendingRequest {
+pub(super) enum LearnerRequest {
     /// A forwarded write, waiting for its transaction to commit.
     Write {
         cxid: i32,
@@ -71,17 +71,17 @@ pub(super) enum PendingRequest {
     /// A sync, waiting for the leader's response. Also orders the error reply to a malformed request.
     Sync(DeferredReply),
     /// A read, waiting for the session's earlier requests to be answered.
-    Read(Request),
+    Read(ReplicaRequest),
 }
 
 /// The next time to pass session touches to Zab, in monotonic milliseconds. The timer fires twice per tick, as often as
 /// the leader pings.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TouchTimer(pub(super) u64);
+pub(super) struct SessionTouchTimer(pub(super) u64);
 
-impl TouchTimer {
+impl SessionTouchTimer {
     pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
-        TouchTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
+        SessionTouchTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
     }
 }
 
@@ -90,7 +90,7 @@ impl Replica {
     ///
     /// A malformed request is rejected locally. A sync is forwarded in its place, so that the error reply stays in
     /// request order.
-    pub(super) fn forward(&mut self, request: &Request) {
+    pub(super) fn forward(&mut self, request: &ReplicaRequest) {
         let plain = || (request.body.clone(), Vec::new());
         let (body, create2) = match request.op {
             OpCode::Sync => return self.forward_sync(request, decode_body(&request.body)),
@@ -103,42 +103,42 @@ impl Replica {
                 Ok(_) => plain(),
             },
         };
-        let Request { conn, session, xid, op, .. } = *request;
-        let forwarded = PendingRequest::Write { cxid: xid, origin: TxnOrigin::Request { conn, xid, op }, create2 };
+        let ReplicaRequest { conn, session, xid, op, .. } = *request;
+        let forwarded = LearnerRequest::Write { cxid: xid, origin: TxnOrigin::Request { conn, xid, op }, create2 };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
 
     /// Forwards a sync, and replies with `answer` once all earlier requests are answered. The leader ignores a sync's
     /// path, so an empty one is sent.
-    fn forward_sync(&mut self, request: &Request, answer: Result<Option<String>, ErrorCode>) {
-        let Request { conn, session, xid, .. } = *request;
-        let sync = PendingRequest::Sync(DeferredReply::Ready { conn, xid, answer });
+    fn forward_sync(&mut self, request: &ReplicaRequest, answer: Result<Option<String>, ErrorCode>) {
+        let ReplicaRequest { conn, session, xid, .. } = *request;
+        let sync = LearnerRequest::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
         self.learning.forwarded.entry(session).or_default().push_back(sync);
-        let path = PathOnly::default().to_bytes();
+        let path = PathRecord::default().to_bytes();
         self.send_to_leader(session, xid, OpCode::Sync, path, Some(request.ids.to_vec()));
     }
 
     pub(super) fn forward_new_session(&mut self, session: i64, timeout_ms: i32, origin: TxnOrigin) {
-        let forwarded = PendingRequest::Write { cxid: 0, origin, create2: Vec::new() };
+        let forwarded = LearnerRequest::Write { cxid: 0, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, 0, OpCode::CreateSession, timeout_ms.to_bytes(), None);
     }
 
     fn send_to_leader(&mut self, session: i64, cxid: i32, op: OpCode, body: Bytes, ids: Option<Vec<crate::wire::Id>>) {
         let request = ForwardedRequest { session, cxid, op: op.code(), body, ids };
-        self.peer.handle(self.now.monotonic_ms, zab::Input::Forward(request));
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Forward(request));
     }
 
     /// Returns the client to reply to for a committed transaction, and the reads queued behind it. A session's
     /// transactions commit in the order they were forwarded, so only its oldest request can match.
     pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (TxnOrigin, Vec<DeferredReply>) {
         let TxnHeader { client_id, cxid, .. } = record.header;
-        let is_match = |it: &mut PendingRequest| matches!(it, PendingRequest::Write { cxid: of, .. } if *of == cxid);
+        let is_match = |it: &mut LearnerRequest| matches!(it, LearnerRequest::Write { cxid: of, .. } if *of == cxid);
         let waiting = self.learning.forwarded.get_mut(&client_id);
         let found = waiting.and_then(|waiting| waiting.pop_front_if(is_match));
-        let Some(PendingRequest::Write { origin, create2, .. }) = found else {
+        let Some(LearnerRequest::Write { origin, create2, .. }) = found else {
             return (TxnOrigin::Internal, Vec::new());
         };
         if let Txn::Multi(txns) = &mut record.txn {
@@ -155,33 +155,34 @@ impl Replica {
     pub(super) fn on_synced(&mut self) {
         let Some(session) = self.learning.syncs.pop_front() else { return };
         let Some(waiting) = self.learning.forwarded.get_mut(&session) else { return };
-        let at = waiting.iter().position(|it| matches!(it, PendingRequest::Sync(_)));
-        if let Some(PendingRequest::Sync(sync)) = at.and_then(|at| waiting.remove(at)) {
+        let at = waiting.iter().position(|it| matches!(it, LearnerRequest::Sync(_)));
+        if let Some(LearnerRequest::Sync(sync)) = at.and_then(|at| waiting.remove(at)) {
             let reads = self.learning.take_ready_reads(session);
             self.reply_now(std::iter::once(sync).chain(reads));
         }
     }
 
     /// Queues a read behind the session's forwarded requests, or answers it now if there are none.
-    pub(super) fn read_behind_forwarded(&mut self, request: Request) {
+    pub(super) fn read_behind_forwarded(&mut self, request: ReplicaRequest) {
         match self.learning.forwarded.get_mut(&request.session) {
-            Some(waiting) => waiting.push_back(PendingRequest::Read(request)),
+            Some(waiting) => waiting.push_back(LearnerRequest::Read(request)),
             None => self.reply_now([DeferredReply::Read(request)]),
         }
     }
 
     /// Asks the leader whether a session that a client wants to resume is still valid.
-    pub(super) fn revalidate(&mut self, session: i64, revalidation: Revalidation) {
+    pub(super) fn revalidate(&mut self, session: i64, revalidation: PendingRevalidation) {
         let timeout_ms = revalidation.timeout_ms;
         if let Some(earlier) = self.learning.revalidating.insert(session, revalidation) {
-            self.outputs.push_back(Output::Close { conn: earlier.conn });
+            self.outputs.push_back(ReplicaOutput::Close { conn: earlier.conn });
         }
-        self.peer.handle(self.now.monotonic_ms, zab::Input::Revalidate { session, timeout_ms });
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
     }
 
     /// Handles the leader's revalidation result. It is ignored if no client is waiting for it any more.
     pub(super) fn on_revalidated(&mut self, session: i64, valid: bool) {
-        let Some(Revalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.remove(session) else {
+        let Some(PendingRevalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.remove(session)
+        else {
             return;
         };
         if valid {
@@ -203,7 +204,7 @@ impl Replica {
                 touches.push(SessionTouch { session: *session, timeout_ms: *timeout_ms });
             }
         }
-        self.peer.handle(self.now.monotonic_ms, zab::Input::Touched(touches));
+        self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Touched(touches));
     }
 }
 

@@ -2,12 +2,12 @@
 //! events.
 //!
 //! ```text
-//!             Input                                            Output
+//!          ReplicaInput                                     ReplicaOutput
 //!   Connect, Request, Persisted ──▶ prepare ─▶ zab ─▶ commit ──▶ Persist, Connected, Close
 //!   Zab: packets from members ─────────────────▶ └──────────────▶ Zab: packets to members
 //!                                      │                 │
 //!                                      ▼                 ▼
-//!                              pending tree          SharedState (tree, watches) ◀── reads (connection tasks)
+//!                              pending tree      SharedReplicaState (tree, watches) ◀── reads (connection tasks)
 //!                                                        │
 //!                                                        ▼
 //!                                                    EventSink: replies and events, in order
@@ -42,17 +42,17 @@ use crate::state::session::SessionIdGenerator;
 use crate::state::tree::PendingTree;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Zxid};
-use crate::zab::{self, EpochError, LinkId, Peer, Recovered, Role, ServerId, WriteSeq};
-use backlog::Backlog;
-use learner::TouchTimer;
+use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
+use backlog::OutputBacklog;
+use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{ClientState, LeaderState, LearnerState, ReadOnlyState};
+use role::{ClientSessions, LeaderState, LearnerState, ReadOnlyState};
 use work::WorkCounter;
 
-pub use io::{FatalError, Input, Output};
+pub use io::{FatalError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
-pub use request::{Request, RequestRoute, route};
-pub use shared::{EventSink, ReplicaCounters, SharedState};
+pub use request::{ReplicaRequest, RequestRoute, route};
+pub use shared::{EventSink, ReplicaCounters, SharedReplicaState};
 
 /// The id of a client connection to this member.
 pub type ConnId = u64;
@@ -145,7 +145,7 @@ impl ReplicaConfig {
 /// The source of a transaction, which determines the reply to send when it is applied.
 #[derive(Debug)]
 enum TxnOrigin {
-    /// The server itself or another member. No reply is sent.
+    /// The transaction was started by the server itself, or by a client of another member. No reply is sent.
     Internal,
     /// A request from a client of this member.
     Request { conn: ConnId, xid: i32, op: OpCode },
@@ -155,7 +155,7 @@ enum TxnOrigin {
 
 /// A transaction, and the client to reply to when it is applied.
 #[derive(Debug)]
-struct Proposal {
+struct PendingTxn {
     record: TxnRecord,
     origin: TxnOrigin,
     /// Replies to send right after this transaction is applied, before the next one.
@@ -180,13 +180,13 @@ enum SessionOwner {
 #[derive(Debug)]
 pub struct Replica {
     config: ReplicaConfig,
-    shared: std::sync::Arc<SharedState>,
+    shared: std::sync::Arc<SharedReplicaState>,
     session_ids: SessionIdGenerator,
-    peer: Peer,
-    role: Role,
+    peer: ZabPeer,
+    role: ZabRole,
     /// Sessions and client connections, in any role.
-    clients: ClientState,
-    /// Role-specific state, reset between epochs.
+    clients: ClientSessions,
+    /// State that is used only as leader. It is reset between epochs.
     leading: LeaderState,
     learning: LearnerState,
     read_only: ReadOnlyState,
@@ -197,26 +197,26 @@ pub struct Replica {
     /// Whether the tree is exactly the state as of `applied`. False after loading a fuzzy snapshot, until the member
     /// serves again.
     is_consistent: bool,
-    /// Whether [`Output::FatalError`] has been emitted.
+    /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
     work: WorkCounter,
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
-    replacing: Option<WriteSeq>,
+    pending_reload: Option<WriteSeq>,
     /// Zab outputs that have not been processed yet.
-    backlog: Backlog,
+    backlog: OutputBacklog,
     /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.
     snapshot_pending: bool,
     replies: ReplyBatch,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<ReplicaOutput>,
 }
 
 impl Replica {
     /// Creates a standalone replica from the state recovered into `shared`. Each recovered session gets its full
     /// timeout, starting at `now`.
-    pub fn new(config: ReplicaConfig, shared: std::sync::Arc<SharedState>, now: Timestamp) -> Self {
+    pub fn new(config: ReplicaConfig, shared: std::sync::Arc<SharedReplicaState>, now: Timestamp) -> Self {
         let last = shared.tree().last_zxid();
-        let peer = Peer::standalone(ServerId::from(config.server_id), last, now.monotonic_ms);
-        let mut replica = Self::with_peer(peer, Role::Leading { epoch: last.epoch() }, config, shared, now);
+        let peer = ZabPeer::standalone(ServerId::from(config.server_id), last, now.monotonic_ms);
+        let mut replica = Self::with_peer(peer, ZabRole::Leading { epoch: last.epoch() }, config, shared, now);
         replica.track_sessions();
         replica
     }
@@ -228,13 +228,13 @@ impl Replica {
     /// [`EpochError`] if the recovered epochs and the log are inconsistent.
     pub fn new_member(
         config: ReplicaConfig,
-        ensemble: zab::Config,
-        recovered: Recovered,
-        shared: std::sync::Arc<SharedState>,
+        ensemble: zab::ZabConfig,
+        recovered: RecoveredZabState,
+        shared: std::sync::Arc<SharedReplicaState>,
         now: Timestamp,
     ) -> Result<Self, EpochError> {
-        let peer = Peer::new(ensemble, recovered, now.monotonic_ms)?;
-        let mut replica = Self::with_peer(peer, Role::Looking, config, shared, now);
+        let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
+        let mut replica = Self::with_peer(peer, ZabRole::Looking, config, shared, now);
         replica.update_config_znode();
         replica.update_read_only();
         replica.process_backlog();
@@ -242,10 +242,10 @@ impl Replica {
     }
 
     fn with_peer(
-        peer: Peer,
-        role: Role,
+        peer: ZabPeer,
+        role: ZabRole,
         config: ReplicaConfig,
-        shared: std::sync::Arc<SharedState>,
+        shared: std::sync::Arc<SharedReplicaState>,
         now: Timestamp,
     ) -> Self {
         let (applied, pending) = {
@@ -256,7 +256,7 @@ impl Replica {
             session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
             role,
-            clients: ClientState::new(&config),
+            clients: ClientSessions::new(&config),
             leading: LeaderState::new(now, &config, pending),
             learning: LearnerState::new(now, &config),
             read_only: ReadOnlyState::default(),
@@ -267,8 +267,8 @@ impl Replica {
             is_consistent: true,
             failed: false,
             work: WorkCounter::default(),
-            replacing: None,
-            backlog: Backlog::default(),
+            pending_reload: None,
+            backlog: OutputBacklog::default(),
             snapshot_pending: false,
             replies: ReplyBatch::default(),
             outputs: VecDeque::new(),
@@ -276,19 +276,19 @@ impl Replica {
     }
 
     /// Handles one input and does one iteration's work. Drain [`Replica::poll_output`] afterwards.
-    pub fn handle(&mut self, now: Timestamp, input: Input) {
+    pub fn handle(&mut self, now: Timestamp, input: ReplicaInput) {
         self.handle_all(now, [input]);
     }
 
     /// Handles a batch of inputs like [`Replica::handle`]. Transactions that they commit are applied together.
-    pub fn handle_all(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = Input>) {
+    pub fn handle_all(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = ReplicaInput>) {
         self.enqueue(now, inputs);
         self.run_pending();
     }
 
     /// Handles inputs without processing the backlog: requests are proposed and Zab responds to other members, but
     /// commits wait for [`Replica::run_pending`]. Use this when there are more inputs than fit in one iteration.
-    pub fn enqueue(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = Input>) {
+    pub fn enqueue(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = ReplicaInput>) {
         if self.failed {
             return;
         }
@@ -309,8 +309,8 @@ impl Replica {
         }
     }
 
-    /// Returns the total work done since startup: one unit for each input and for each znode read, changed or removed.
-    /// On a given machine, all units take roughly the same time.
+    /// Returns the total work done since startup: one unit for each input, each znode read, changed or removed, and
+    /// each 4 KiB of data. On a given machine, all units take roughly the same time.
     pub fn work_done(&self) -> u64 {
         self.work.total()
     }
@@ -321,8 +321,8 @@ impl Replica {
         self.has_runnable_backlog() && self.backlog.is_over_limit()
     }
 
-    /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings, so
-    /// all sessions are extended by that time.
+    /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings. A
+    /// leader, or a member in read-only mode, then extends all session deadlines by the length of the stall.
     fn update_time(&mut self, now: Timestamp) {
         let stalled_ms = now.monotonic_ms.saturating_sub(self.now.monotonic_ms);
         self.now = now;
@@ -335,29 +335,33 @@ impl Replica {
         }
     }
 
-    fn handle_input(&mut self, now: Timestamp, input: Input) {
+    fn handle_input(&mut self, now: Timestamp, input: ReplicaInput) {
         match input {
-            Input::Connect { conn, request } => self.connect(now, conn, &request),
-            Input::Request(request) => self.on_request(now, request),
-            Input::Touched(touched) if !self.is_leader() && !self.read_only.serving => self.report_touches(&touched),
-            Input::Touched(touched) => {
+            ReplicaInput::Connect { conn, request } => self.connect(now, conn, &request),
+            ReplicaInput::Request(request) => self.on_request(now, request),
+            ReplicaInput::Touched(touched) if !self.is_leader() && !self.read_only.serving => {
+                self.report_touches(&touched);
+            }
+            ReplicaInput::Touched(touched) => {
                 for (session, at_ms) in touched {
                     // Ignore a touch for a session that has just ended.
                     let _ = self.clients.sessions.touch(session, at_ms);
                 }
             }
-            Input::Disconnected { conn } => self.on_disconnected(conn),
-            Input::StateReplaced { through } if self.replacing == Some(through) => self.on_state_replaced(),
+            ReplicaInput::Disconnected { conn } => self.on_disconnected(conn),
+            ReplicaInput::StateReplaced { through } if self.pending_reload == Some(through) => self.on_state_replaced(),
             // A later write superseded this reload, and another reload is in progress.
-            Input::StateReplaced { .. } => {}
-            Input::Zab(input) => self.peer.handle(now.monotonic_ms, input),
-            Input::Persisted { through } => self.peer.handle(now.monotonic_ms, zab::Input::Persisted { through }),
-            Input::Tick => self.tick(now),
+            ReplicaInput::StateReplaced { .. } => {}
+            ReplicaInput::Zab(input) => self.peer.handle(now.monotonic_ms, input),
+            ReplicaInput::Persisted { through } => {
+                self.peer.handle(now.monotonic_ms, zab::ZabInput::Persisted { through });
+            }
+            ReplicaInput::Tick => self.tick(now),
         }
     }
 
     /// Returns the next action for the caller to perform, or `None` if there is none.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
         if self.outputs.is_empty() && self.snapshot_pending {
             // The caller has taken the snapshot, so later commits can now be applied.
             self.snapshot_pending = false;
@@ -367,7 +371,7 @@ impl Replica {
     }
 
     /// Returns this member's current role. A standalone server is always the leader.
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> ZabRole {
         self.role
     }
 
@@ -377,24 +381,24 @@ impl Replica {
     }
 
     /// Returns this member's Zab state machine, for inspection.
-    pub fn peer(&self) -> &Peer {
+    pub fn peer(&self) -> &ZabPeer {
         &self.peer
     }
 
     fn is_leader(&self) -> bool {
-        matches!(self.role, Role::Leading { .. })
+        matches!(self.role, ZabRole::Leading { .. })
     }
 
-    /// Returns when the next [`Input::Tick`] is due, in monotonic milliseconds. Deliver any pending [`Input::Touched`]
-    /// before the tick.
+    /// Returns when the next [`ReplicaInput::Tick`] is due, in monotonic milliseconds. Deliver any pending
+    /// [`ReplicaInput::Touched`] before the tick.
     pub fn poll_timeout(&self) -> u64 {
         if self.has_runnable_backlog() {
             return self.now.monotonic_ms;
         }
         let role_deadline = match self.role {
-            Role::Leading { .. } => self.expiry_due_ms().min(self.leading.reaper.next_due_ms()),
-            Role::Following { .. } | Role::Observing { .. } => self.learning.touch_timer.0,
-            Role::Looking => self.read_only_due_ms(),
+            ZabRole::Leading { .. } => self.expiry_due_ms().min(self.leading.reaper.next_due_ms()),
+            ZabRole::Following { .. } | ZabRole::Observing { .. } => self.learning.touch_timer.0,
+            ZabRole::Looking => self.read_only_due_ms(),
         };
         role_deadline.min(self.peer.poll_timeout())
     }
@@ -406,24 +410,24 @@ impl Replica {
         self.clients.sessions.next_due_ms().map_or(u64::MAX, |due| due.min(stall_check_ms))
     }
 
-    /// Returns the number of proposals that are not applied yet.
+    /// Returns the number of uncommitted proposals, or 0 if this member is not the leader.
     pub fn outstanding(&self) -> usize {
         self.peer.outstanding()
     }
 
     /// Returns the session ids grouped by expiry time in monotonic milliseconds, as shown by the `dump` four-letter
-    /// word. Deliver any pending [`Input::Touched`] first.
+    /// word. Deliver any pending [`ReplicaInput::Touched`] first.
     pub fn session_buckets(&self) -> Vec<(u64, Vec<i64>)> {
         self.clients.sessions.buckets().map(|(due_ms, sessions)| (due_ms, sessions.collect())).collect()
     }
 
     fn tick(&mut self, now: Timestamp) {
-        self.peer.handle(now.monotonic_ms, zab::Input::Tick);
+        self.peer.handle(now.monotonic_ms, zab::ZabInput::Tick);
         if self.read_only.serving {
             return self.expire_read_only_sessions();
         }
         if !self.is_leader() {
-            self.learning.touch_timer = TouchTimer::new(now, &self.config);
+            self.learning.touch_timer = SessionTouchTimer::new(now, &self.config);
             return;
         }
         for session in self.clients.sessions.take_expired(now.monotonic_ms) {

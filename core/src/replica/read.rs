@@ -1,7 +1,7 @@
 //! Requests that need only the shared state: reads, watch operations and pings.
 //!
-//! A connection's task serves them directly if the connection has no write in flight. Otherwise the replica serves them
-//! between two transactions.
+//! A connection's task normally serves these requests itself, once the connection's earlier requests are answered. A
+//! small read that is pipelined between two writes may instead be served by the replica, between the two transactions.
 
 use std::borrow::Cow;
 
@@ -9,17 +9,17 @@ use bytes::{Bytes, BytesMut};
 
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
-use super::{ConnId, SharedState};
+use super::{ConnId, SharedReplicaState};
 use crate::state::auth::{self, AuthConfig};
 use crate::state::tree::{DataTree, NodeRef};
-use crate::state::watch::{OneShotKind, WatchLimitExceeded};
-use crate::wire::jute::{DecodeError, Encode, JuteWrite, Reader};
+use crate::state::watch::{OneShotWatchKind, WatchLimitExceeded};
+use crate::wire::jute::{DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
     AddWatchRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest, MultiOp, MultiRequest, MultiResponse,
     MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest,
 };
-use crate::wire::{Acl, AddWatchMode, ErrorCode, EventKind, Id, OpCode, Perms, WatcherKind, Zxid, frame};
+use crate::wire::{Acl, AddWatchMode, ErrorCode, Id, OpCode, Perms, WatchEventType, WatcherKind, Zxid, frame};
 
 /// Maximum size of a `multiRead` reply, in bytes. ZooKeeper clients accept only a few megabytes anyway.
 const MAX_MULTI_READ_BYTES: usize = 16 << 20;
@@ -33,7 +33,7 @@ const ACL_BYTES: usize = 4 + 2 * LENGTH_BYTES;
 
 /// The client that sent a read request.
 #[derive(Debug, Clone, Copy)]
-pub struct Caller<'a> {
+pub struct ReadContext<'a> {
     /// The client's connection, which owns any watch that the request sets.
     pub conn: ConnId,
     /// The client's session id.
@@ -47,16 +47,16 @@ pub struct Caller<'a> {
 /// Serves one request and appends the framed reply to `out`. For `setWatches`, missed events are appended before the
 /// reply.
 ///
-/// `tree` must be the guard from [`SharedState::tree`]. Take the lock, send all events delivered so far, and then call
-/// this function. That way a reply never overtakes the event for a change that it shows, and is never overtaken by an
-/// event from the watch that it sets.
+/// `tree` must be the guard from [`SharedReplicaState::tree`]. Take the lock, send all events delivered so far, and
+/// then call this function. That way a reply never overtakes the event for a change that it shows, and is never
+/// overtaken by an event from the watch that it sets.
 ///
 /// Returns `false` if the connection must be closed without a reply. This happens when `setWatches` exceeds the
 /// client's watch limit, because clients ignore an error code in that reply.
 pub fn serve(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: Caller<'_>,
+    caller: ReadContext<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
@@ -71,9 +71,9 @@ pub fn serve(
 
 /// Serves any read except `setWatches`. Unlike `serve`, it never needs to close the connection.
 pub(super) fn serve_read(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: Caller<'_>,
+    caller: ReadContext<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
@@ -100,7 +100,7 @@ pub(super) fn serve_read(
 /// run on the connection's task.
 pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize> {
     let node = || tree.node(&decode_str(body).ok()?);
-    let varying = match op {
+    let variable_bytes = match op {
         OpCode::Ping | OpCode::Exists => 0,
         OpCode::GetData => node().and_then(|node| node.data()).map_or(0, <[u8]>::len),
         OpCode::GetAcl => {
@@ -114,13 +114,13 @@ pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option
         }
         _ => return None,
     };
-    Some(FIXED_BYTES + varying)
+    Some(FIXED_BYTES + variable_bytes)
 }
 
 fn read(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: Caller<'_>,
+    caller: ReadContext<'_>,
     op: OpCode,
     body: &Bytes,
     out: &mut BytesMut,
@@ -133,7 +133,7 @@ fn read(
             let node = readable_node(tree, caller, &path)?;
             out.put_buffer(node.data());
             node.stat().encode(out);
-            set_watch(shared, caller, watch, OneShotKind::Data, &path)
+            set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
             let (path, watch) = path_and_watch(body)?;
@@ -142,7 +142,7 @@ fn read(
             if op == OpCode::GetChildren2 {
                 node.stat().encode(out);
             }
-            set_watch(shared, caller, watch, OneShotKind::Children, &path)
+            set_watch(shared, caller, watch, OneShotWatchKind::Children, &path)
         }
         OpCode::GetAcl => get_acl(tree, caller, body, out),
         OpCode::GetAllChildrenNumber => {
@@ -172,9 +172,9 @@ fn read(
 }
 
 fn exists(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: Caller<'_>,
+    caller: ReadContext<'_>,
     body: &Bytes,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
@@ -186,36 +186,36 @@ fn exists(
     if let Some(node) = &node {
         check_permission(caller, node.acl(), Perms::READ)?;
     }
-    set_watch(shared, caller, watch, OneShotKind::Data, &path)?;
+    set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)?;
     node.ok_or(ErrorCode::NoNode)?.stat().encode(out);
     Ok(())
 }
 
-fn get_acl(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
+fn get_acl(tree: &DataTree, caller: ReadContext<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
     let path = decode_str(body)?;
     let node = tree.node(&path).ok_or(ErrorCode::NoNode)?;
     check_permission(caller, node.acl(), Perms::READ.union(Perms::ADMIN))?;
-    let sees_all = check_permission(caller, node.acl(), Perms::ADMIN).is_ok();
-    let shown = |entry: &Acl| {
+    let is_admin = check_permission(caller, node.acl(), Perms::ADMIN).is_ok();
+    let redact = |entry: &Acl| {
         let mut entry = entry.clone();
-        if !sees_all && entry.id.scheme == "digest" {
+        if !is_admin && entry.id.scheme == "digest" {
             let user = entry.id.id.split(':').next().unwrap_or_default();
             entry.id.id = format!("{user}:x");
         }
         entry
     };
-    let acl: Vec<Acl> = node.acl().iter().map(shown).collect();
+    let acl: Vec<Acl> = node.acl().iter().map(redact).collect();
     out.put_vector(&acl);
     node.stat().encode(out);
     Ok(())
 }
 
-fn multi_read(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
+fn multi_read(tree: &DataTree, caller: ReadContext<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
     let request: MultiRequest = decode_body(body)?;
     if !request.ops.iter().all(MultiOp::is_read) {
         return Err(ErrorCode::MarshallingError);
     }
-    let one = |op: &MultiOp| match op {
+    let read_one = |op: &MultiOp| match op {
         MultiOp::GetData(request) => readable_node(tree, caller, &request.path)
             .map(|node| MultiResult::Data { data: node.data().map(Bytes::copy_from_slice), stat: node.stat() }),
         MultiOp::GetChildren(request) => readable_node(tree, caller, &request.path)
@@ -224,7 +224,7 @@ fn multi_read(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut Bytes
     };
     let start = out.len();
     for op in &request.ops {
-        one(op).unwrap_or_else(|code| MultiResult::Error { err: code.code() }).encode(out);
+        read_one(op).unwrap_or_else(|code| MultiResult::Error { err: code.code() }).encode(out);
         if out.len() - start > MAX_MULTI_READ_BYTES {
             return Err(ErrorCode::MarshallingError);
         }
@@ -234,8 +234,8 @@ fn multi_read(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut Bytes
 }
 
 fn watch_op(
-    shared: &SharedState,
-    caller: Caller<'_>,
+    shared: &SharedReplicaState,
+    caller: ReadContext<'_>,
     op: OpCode,
     body: &Bytes,
     out: &mut BytesMut,
@@ -257,7 +257,7 @@ fn watch_op(
     if is_removal && has_null_path(body) {
         return Err(ErrorCode::NoWatcher);
     }
-    // ZooKeeper returns this error for a path without a slash.
+    // For `checkWatches`, ZooKeeper returns `MARSHALLINGERROR` if the path is not empty and has no slash.
     if !is_removal && !request.path.is_empty() && !request.path.contains('/') {
         return Err(ErrorCode::MarshallingError);
     }
@@ -270,12 +270,12 @@ fn watch_op(
     if found { Ok(()) } else { Err(ErrorCode::NoWatcher) }
 }
 
-/// Restores a client's watches after a reconnect. A watch whose event was missed fires immediately instead of being
-/// registered.
+/// Restores a client's watches after a reconnect. A one-shot watch whose event was missed fires immediately instead of
+/// being registered. Returns `false` if the watches exceed the client's limit.
 fn set_watches(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: Caller<'_>,
+    caller: ReadContext<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
@@ -303,7 +303,7 @@ fn set_watches(
 }
 
 fn restore_watches(
-    shared: &SharedState,
+    shared: &SharedReplicaState,
     tree: &DataTree,
     conn: ConnId,
     request: &SetWatches2,
@@ -311,25 +311,26 @@ fn restore_watches(
 ) -> Result<(), WatchLimitExceeded> {
     let mut table = shared.watches();
     let since = request.relative_zxid;
-    let mut push_event = |kind: EventKind, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
+    let mut push_event =
+        |kind: WatchEventType, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
     for path in &request.data {
         match tree.node(path) {
-            None => push_event(EventKind::NodeDeleted, path),
-            Some(node) if node.persisted().mzxid > since => push_event(EventKind::NodeDataChanged, path),
-            Some(_) => table.add(OneShotKind::Data, path, conn)?,
+            None => push_event(WatchEventType::NodeDeleted, path),
+            Some(node) if node.persisted().mzxid > since => push_event(WatchEventType::NodeDataChanged, path),
+            Some(_) => table.add(OneShotWatchKind::Data, path, conn)?,
         }
     }
     for path in &request.exist {
         match tree.node(path) {
-            Some(_) => push_event(EventKind::NodeCreated, path),
-            None => table.add(OneShotKind::Data, path, conn)?,
+            Some(_) => push_event(WatchEventType::NodeCreated, path),
+            None => table.add(OneShotWatchKind::Data, path, conn)?,
         }
     }
     for path in &request.child {
         match tree.node(path) {
-            None => push_event(EventKind::NodeDeleted, path),
-            Some(node) if node.persisted().pzxid > since => push_event(EventKind::NodeChildrenChanged, path),
-            Some(_) => table.add(OneShotKind::Children, path, conn)?,
+            None => push_event(WatchEventType::NodeDeleted, path),
+            Some(node) if node.persisted().pzxid > since => push_event(WatchEventType::NodeChildrenChanged, path),
+            Some(_) => table.add(OneShotWatchKind::Children, path, conn)?,
         }
     }
     for path in &request.persistent {
@@ -349,19 +350,19 @@ fn put_children(node: &NodeRef<'_>, out: &mut BytesMut) {
 }
 
 fn set_watch(
-    shared: &SharedState,
-    caller: Caller<'_>,
+    shared: &SharedReplicaState,
+    caller: ReadContext<'_>,
     wanted: bool,
-    watched: OneShotKind,
+    kind: OneShotWatchKind,
     path: &str,
 ) -> Result<(), ErrorCode> {
-    let set = || shared.watches().add(watched, path, caller.conn);
+    let set = || shared.watches().add(kind, path, caller.conn);
     if wanted { set().map_err(|error| report_watch_limit(caller, error)) } else { Ok(()) }
 }
 
 /// Logs that the client's watch limit was reached, and returns `BADARGUMENTS`, the closest error code that all clients
 /// know.
-fn report_watch_limit(caller: Caller<'_>, error: WatchLimitExceeded) -> ErrorCode {
+fn report_watch_limit(caller: ReadContext<'_>, error: WatchLimitExceeded) -> ErrorCode {
     if error.is_first {
         let session = format_args!("0x{:x}", caller.session);
         tracing::warn!(
@@ -373,25 +374,25 @@ fn report_watch_limit(caller: Caller<'_>, error: WatchLimitExceeded) -> ErrorCod
     ErrorCode::BadArguments
 }
 
-fn readable_node<'t>(tree: &'t DataTree, caller: Caller<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
+fn readable_node<'t>(tree: &'t DataTree, caller: ReadContext<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
     let node = tree.node(path).ok_or(ErrorCode::NoNode)?;
     check_permission(caller, node.acl(), Perms::READ)?;
     Ok(node)
 }
 
-fn check_permission(caller: Caller<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
+fn check_permission(caller: ReadContext<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
     if auth::permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
 }
 
 /// Decodes a request's path and watch flag. This is the hot path of every read, so the path is borrowed.
 fn path_and_watch(body: &Bytes) -> Result<(Cow<'_, str>, bool), ErrorCode> {
     let read = || -> Result<_, DecodeError> {
-        let mut reader = Reader::new(body);
+        let mut reader = JuteReader::new(body);
         Ok((reader.required_str()?, reader.bool()?))
     };
     read().map_err(|_| ErrorCode::MarshallingError)
 }
 
 fn decode_str(body: &Bytes) -> Result<Cow<'_, str>, ErrorCode> {
-    Reader::new(body).required_str().map_err(|_| ErrorCode::MarshallingError)
+    JuteReader::new(body).required_str().map_err(|_| ErrorCode::MarshallingError)
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::validate::WriteValidator;
 use super::{Replica, Timestamp};
 use crate::state::tree::CONFIG_PATH;
-use crate::wire::ensemble::{Ensemble, Member};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
@@ -26,13 +26,13 @@ const RECONFIG_WARNING_INTERVAL_MS: u64 = 1_000;
 const MAX_REASON_CHARS: usize = 400;
 
 /// Returns the new configuration in an encoded reconfig transaction, or `None` for any other transaction or an invalid
-/// configuration. Used as [`crate::zab::Config::parse_reconfig`].
-pub fn decode_reconfig(payload: &Bytes) -> Option<Ensemble> {
+/// configuration. Used as [`crate::zab::ZabConfig::parse_reconfig`].
+pub fn decode_reconfig(payload: &Bytes) -> Option<EnsembleConfig> {
     if payload.get(TXN_TYPE_RANGE)? != OpCode::Reconfig.code().to_be_bytes() {
         return None;
     }
     match TxnRecord::from_bytes(payload).ok()?.txn {
-        Txn::Reconfig { data, .. } => Ensemble::from_config_data(&data?),
+        Txn::Reconfig { data, .. } => EnsembleConfig::from_config_data(&data?),
         _ => None,
     }
 }
@@ -57,7 +57,11 @@ impl ReconfigRejection {
 impl Replica {
     /// Returns the configuration that `request` asks for. If the request is invalid, logs the reason and returns the
     /// error code.
-    pub(super) fn next_members(&mut self, now: Timestamp, request: &ReconfigRequest) -> Result<Ensemble, ErrorCode> {
+    pub(super) fn next_members(
+        &mut self,
+        now: Timestamp,
+        request: &ReconfigRequest,
+    ) -> Result<EnsembleConfig, ErrorCode> {
         self.validate_reconfig(request).map_err(|ReconfigRejection { code, reason }| {
             // Limit the rate and length of the warning. The ACL is checked later, so any client can trigger it with
             // arbitrary text.
@@ -71,12 +75,12 @@ impl Replica {
     }
 
     /// Validates a reconfig request and returns the resulting configuration.
-    pub(super) fn validate_reconfig(&self, request: &ReconfigRequest) -> Result<Ensemble, ReconfigRejection> {
+    pub(super) fn validate_reconfig(&self, request: &ReconfigRequest) -> Result<EnsembleConfig, ReconfigRejection> {
         let current = self.peer.members();
         if current.members.is_empty() {
             return Err(ReconfigRejection::new(ErrorCode::Unimplemented, "a standalone server cannot be reconfigured"));
         }
-        if let Err(reason @ ProposeError::ReconfigInProgress) = self.peer.may_change_members(current) {
+        if let Err(reason @ ProposeError::ReconfigInProgress) = self.peer.check_reconfig(current) {
             return Err(ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string()));
         }
         if request.config_version != -1 && request.config_version != current.version {
@@ -94,10 +98,10 @@ impl Replica {
             )));
         }
         // Every member would save an invalid configuration to disk and then fail to restart.
-        if let Some(fault) = next.validation_error(self.config.multi_address) {
-            return Err(ReconfigRejection::bad_arguments(fault.to_string()));
+        if let Some(error) = next.validation_error(self.config.multi_address) {
+            return Err(ReconfigRejection::bad_arguments(error.to_string()));
         }
-        self.peer.may_change_members(&next).map_err(|reason| match reason {
+        self.peer.check_reconfig(&next).map_err(|reason| match reason {
             ProposeError::ReconfigInProgress => {
                 ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string())
             }
@@ -127,7 +131,7 @@ impl Replica {
 
 impl WriteValidator<'_> {
     /// Checks the caller's permission and builds the reconfig transaction for `members`.
-    pub(super) fn reconfig(&mut self, members: &Ensemble) -> Result<Txn, ErrorCode> {
+    pub(super) fn reconfig(&mut self, members: &EnsembleConfig) -> Result<Txn, ErrorCode> {
         let data = Some(Bytes::from(members.to_string()));
         // The znode's data version is always -1. The configuration's version is part of its text.
         self.checked_node(CONFIG_PATH, Perms::WRITE)?;
@@ -137,9 +141,10 @@ impl WriteValidator<'_> {
 
 /// Builds the configuration that `request` describes, or returns a message explaining why it is invalid. The caller
 /// sets the new version.
-fn requested_config(current: &Ensemble, request: &ReconfigRequest) -> Result<Ensemble, String> {
+fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<EnsembleConfig, String> {
     if let Some(all) = &request.new_members {
-        let members: Ensemble = all.replace(',', "\n").parse().map_err(|expected| format!("expected {expected}"))?;
+        let members: EnsembleConfig =
+            all.replace(',', "\n").parse().map_err(|expected| format!("expected {expected}"))?;
         members.members.iter().try_for_each(|(id, member)| check_address_conflicts(&members, *id, member))?;
         return Ok(members);
     }
@@ -161,11 +166,11 @@ fn requested_config(current: &Ensemble, request: &ReconfigRequest) -> Result<Ens
 }
 
 /// Parses one `server.N=…` entry. On failure, returns a description of the expected syntax.
-fn parse_server(server: &str) -> Result<(i64, Member), String> {
+fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
     let numbered = server.split_once('=').and_then(|(key, value)| Some((key.trim().strip_prefix("server.")?, value)));
     let (id, value) = numbered.ok_or("server.N=host:quorumPort:electionPort;clientPort")?;
     let id = id.parse().map_err(|_| "a number after `server.`")?;
-    let member: Member = value.trim().parse()?;
+    let member: ConfiguredMember = value.trim().parse()?;
     if member.client.is_none() {
         return Err("a client port at the end, such as ;2181".to_owned());
     }
@@ -177,7 +182,7 @@ fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {
 }
 
 /// Checks that `member` shares no address with any other member.
-fn check_address_conflicts(members: &Ensemble, id: i64, member: &Member) -> Result<(), String> {
+fn check_address_conflicts(members: &EnsembleConfig, id: i64, member: &ConfiguredMember) -> Result<(), String> {
     let own_addresses = addresses(member);
     for (other, other_member) in members.members.iter().filter(|(other, _)| **other != id) {
         if let Some(shared_address) = addresses(other_member).iter().find(|address| own_addresses.contains(address)) {
@@ -187,14 +192,15 @@ fn check_address_conflicts(members: &Ensemble, id: i64, member: &Member) -> Resu
     Ok(())
 }
 
-fn addresses(member: &Member) -> Vec<HostPort> {
-    let ports = |host: &str, port| HostPort { host: host.to_owned(), port };
-    let of_peers = member.addresses.iter();
-    let peers = of_peers.flat_map(|at| [ports(&at.host, at.quorum_port), ports(&at.host, at.election_port)]);
+fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
+    let host_port = |host: &str, port| HostPort { host: host.to_owned(), port };
+    let peer_addresses = member.addresses.iter();
+    let peers =
+        peer_addresses.flat_map(|at| [host_port(&at.host, at.quorum_port), host_port(&at.host, at.election_port)]);
     // Loopback and wildcard addresses exist on every machine, so compare such client addresses by the member's host
     // instead.
     let client = member.client.iter().map(|client| match member.addresses.first() {
-        Some(at) if is_loopback_or_wildcard(&client.host) => ports(&at.host, client.port),
+        Some(at) if is_loopback_or_wildcard(&client.host) => host_port(&at.host, client.port),
         _ => client.clone(),
     });
     peers.chain(client).collect()

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::shared::EventSink;
-use super::{ConnId, Request};
+use super::{ConnId, ReplicaRequest};
 use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::proto::{ReplyHeader, WatcherEvent, xid};
 use crate::wire::{ErrorCode, KeeperState, Zxid, frame};
@@ -20,7 +20,7 @@ pub(super) enum DeferredReply {
     /// A reply whose content is already known: the path of a sync, or the error code of a rejected request.
     Ready { conn: ConnId, xid: i32, answer: Result<Option<String>, ErrorCode> },
     /// A read, which is executed when its reply is due.
-    Read(Request),
+    Read(ReplicaRequest),
 }
 
 /// A buffer that batches consecutive replies to the same connection, so that they cost a single call to the sink.

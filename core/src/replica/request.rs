@@ -11,14 +11,14 @@ use bytes::{Bytes, BytesMut};
 use super::{ConnId, ReplicaConfig};
 use crate::wire::jute::Decode;
 use crate::wire::proto::{
-    CreateRequest, CreateTtlRequest, MultiRequest, PathOnly, PathVersion, ReconfigRequest, SetAclRequest,
+    CreateRequest, CreateTtlRequest, MultiRequest, PathRecord, PathVersionRequest, ReconfigRequest, SetAclRequest,
     SetDataRequest,
 };
-use crate::wire::{CreateMode, ErrorCode, Id, OpCode, Ttl};
+use crate::wire::{CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode};
 
 /// A client request for the replica to handle.
 #[derive(Debug, Clone)]
-pub struct Request {
+pub struct ReplicaRequest {
     /// The connection that sent the request.
     pub conn: ConnId,
     /// The connection's session id.
@@ -36,8 +36,8 @@ pub struct Request {
 /// The component that handles a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestRoute {
-    /// A read. The connection's task serves it from [`super::SharedState`], or the replica does if it is pipelined
-    /// between writes.
+    /// A read. The connection's task serves it from [`super::SharedReplicaState`], or the replica does if it is
+    /// pipelined between writes.
     Read,
     /// A write, sync or `closeSession`, which the replica handles.
     Replica,
@@ -116,13 +116,13 @@ pub(super) enum WriteRequest {
         request: CreateRequest,
         ttl_ms: Option<i64>,
     },
-    Delete(PathVersion),
+    Delete(PathVersionRequest),
     SetData(SetDataRequest),
     SetAcl(SetAclRequest),
     Multi(MultiRequest),
     Reconfig(ReconfigRequest),
     /// The server's own deletion of an expired container or TTL znode.
-    Reap(PathOnly),
+    Reap(PathRecord),
 }
 
 impl WriteRequest {
@@ -169,7 +169,7 @@ pub(super) fn create_mode(config: &ReplicaConfig, flags: i32, ttl_ms: Option<i64
         return Err(ErrorCode::Unimplemented);
     }
     match ttl_ms {
-        Some(ttl_ms) if mode.is_ttl() && (1..=Ttl::MAX_MS).contains(&ttl_ms) => Ok(mode),
+        Some(ttl_ms) if mode.is_ttl() && (1..=EphemeralOwnerCodec::MAX_TTL_MS).contains(&ttl_ms) => Ok(mode),
         None if !mode.is_ttl() => Ok(mode),
         _ => Err(ErrorCode::BadArguments),
     }

@@ -7,13 +7,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::leader::{Reaper, RevalidationReply};
-use super::learner::{PendingRequest, Revalidations, TouchTimer};
+use super::leader::{RevalidationReply, ZnodeReaper};
+use super::learner::{LearnerRequest, PendingRevalidations, SessionTouchTimer};
 use super::reply::{DeferredReply, close_reply, error_reply};
-use super::sessions::{CloseQueue, accept_response};
-use super::validate::QuotaWarnings;
+use super::sessions::{SessionCloseQueue, accept_response};
+use super::validate::QuotaWarningLimiter;
 use super::{
-    ConnId, Output, Proposal, Replica, ReplicaConfig, Request, RequestRoute, SessionOwner, Timestamp, TxnOrigin, route,
+    ConnId, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute, SessionOwner, Timestamp,
+    TxnOrigin, route,
 };
 use crate::state::session::{IdMap, SessionTracker};
 use crate::state::tree::PendingTree;
@@ -21,36 +22,37 @@ use crate::wire::jute::BytesPacker;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::quorum::ServerState;
 use crate::wire::{ErrorCode, OpCode};
-use crate::zab::Role;
+use crate::zab::ZabRole;
 
 impl Replica {
-    pub(super) fn on_role_changed(&mut self, role: Role) {
+    pub(super) fn on_role_changed(&mut self, role: ZabRole) {
         self.role = role;
-        // Any later transactions that the fuzzy snapshot contained were committed before the leader let this member
-        // serve.
-        if role != Role::Looking && !self.is_consistent {
+        // A tree loaded from a fuzzy snapshot may reflect transactions after `applied`. These transactions were
+        // committed before the leader let this member serve, so the tree is now consistent. Digests recorded until now
+        // match no real state.
+        if role != ZabRole::Looking && !self.is_consistent {
             self.is_consistent = true;
             self.shared.tree_mut().clear_digest_log();
         }
         match role {
-            Role::Looking => self.stop_serving(),
-            Role::Leading { .. } => self.start_leading(),
-            Role::Following { .. } | Role::Observing { .. } => {
+            ZabRole::Looking => self.stop_serving(),
+            ZabRole::Leading { .. } => self.start_leading(),
+            ZabRole::Following { .. } | ZabRole::Observing { .. } => {
                 self.learning = LearnerState::new(self.now, &self.config);
             }
         }
-        self.outputs.push_back(Output::RoleChanged(role));
+        self.outputs.push_back(ReplicaOutput::RoleChanged(role));
     }
 
     /// Closes all client connections and resets the per-role state. The outcome of pending requests is unknown; clients
     /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ClientState::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, ClientSessions::new(&self.config));
         let learning = std::mem::replace(&mut self.learning, LearnerState::new(self.now, &self.config));
         self.leading = LeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
         let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
-        self.outputs.extend(connections.map(|conn| Output::Close { conn }));
+        self.outputs.extend(connections.map(|conn| ReplicaOutput::Close { conn }));
     }
 
     /// Takes over as leader. Every session gets its full timeout again, because the time of its last activity on the
@@ -74,7 +76,7 @@ impl Replica {
 
     /// Resumes after the state has been reloaded from disk.
     pub(super) fn on_state_replaced(&mut self) {
-        self.replacing = None;
+        self.pending_reload = None;
         self.applied = self.shared.tree().last_zxid();
         // Snapshots are fuzzy, so the tree may already reflect some transactions after `applied`.
         self.is_consistent = false;
@@ -100,7 +102,7 @@ const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
 
 /// The sessions and client connections that a member tracks.
 #[derive(Debug)]
-pub(super) struct ClientState {
+pub(super) struct ClientSessions {
     /// Session expiry deadlines. Used only on the leader and in read-only mode.
     pub(super) sessions: SessionTracker,
     pub(super) owners: IdMap<i64, SessionOwner>,
@@ -108,18 +110,18 @@ pub(super) struct ClientState {
     pub(super) connections: IdMap<ConnId, i64>,
 }
 
-impl ClientState {
+impl ClientSessions {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
         let sessions = SessionTracker::new(config.tick_ms);
-        ClientState { sessions, owners: IdMap::default(), connections: IdMap::default() }
+        ClientSessions { sessions, owners: IdMap::default(), connections: IdMap::default() }
     }
 }
 
 /// State that a replica uses as leader. On a learner it is empty.
 #[derive(Debug)]
 pub(super) struct LeaderState {
-    /// This leader's uncommitted proposals, in zxid order.
-    pub(super) proposals: VecDeque<Proposal>,
+    /// This leader's proposals that are not yet applied to the tree, in zxid order.
+    pub(super) proposals: VecDeque<PendingTxn>,
     /// Set once Zab has rejected a proposal, which means that this leadership is ending. Later requests must not be
     /// answered, because their replies would overtake the dropped write.
     pub(super) proposal_rejected: bool,
@@ -128,14 +130,14 @@ pub(super) struct LeaderState {
     pub(super) encode_buffer: BytesPacker,
     /// The tree as it will be once all proposals are applied.
     pub(super) pending: PendingTree,
-    pub(super) quota_log: QuotaWarnings,
+    pub(super) quota_warnings: QuotaWarningLimiter,
     /// Monotonic time, in milliseconds, until which warnings about rejected reconfigs are suppressed.
     pub(super) next_reconfig_warning_ms: u64,
     /// Session revalidation replies waiting to be sent to learners.
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,
     /// Sessions queued for closing.
-    pub(super) close_queue: CloseQueue,
-    pub(super) reaper: Reaper,
+    pub(super) close_queue: SessionCloseQueue,
+    pub(super) reaper: ZnodeReaper,
 }
 
 impl LeaderState {
@@ -146,11 +148,11 @@ impl LeaderState {
             proposal_rejected: false,
             encode_buffer: BytesPacker::new(PROPOSAL_BUFFER_BYTES),
             pending,
-            quota_log: QuotaWarnings::default(),
+            quota_warnings: QuotaWarningLimiter::default(),
             next_reconfig_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
-            close_queue: CloseQueue::default(),
-            reaper: Reaper::new(now, config),
+            close_queue: SessionCloseQueue::default(),
+            reaper: ZnodeReaper::new(now, config),
         }
     }
 }
@@ -159,11 +161,11 @@ impl LeaderState {
 #[derive(Debug)]
 pub(super) struct LearnerState {
     /// Each session's requests that are waiting for the leader, in request order.
-    pub(super) forwarded: BTreeMap<i64, VecDeque<PendingRequest>>,
+    pub(super) forwarded: BTreeMap<i64, VecDeque<LearnerRequest>>,
     /// The session id of each forwarded sync, in the order in which the leader will answer them.
     pub(super) syncs: VecDeque<i64>,
-    pub(super) revalidating: Revalidations,
-    pub(super) touch_timer: TouchTimer,
+    pub(super) revalidating: PendingRevalidations,
+    pub(super) touch_timer: SessionTouchTimer,
 }
 
 impl LearnerState {
@@ -171,8 +173,8 @@ impl LearnerState {
         LearnerState {
             forwarded: BTreeMap::new(),
             syncs: VecDeque::new(),
-            revalidating: Revalidations::default(),
-            touch_timer: TouchTimer::new(now, config),
+            revalidating: PendingRevalidations::default(),
+            touch_timer: SessionTouchTimer::new(now, config),
         }
     }
 
@@ -180,7 +182,7 @@ impl LearnerState {
     pub(super) fn take_ready_reads(&mut self, session: i64) -> Vec<DeferredReply> {
         let Some(waiting) = self.forwarded.get_mut(&session) else { return Vec::new() };
         let mut reads = Vec::new();
-        while let Some(PendingRequest::Read(read)) = waiting.pop_front_if(|it| matches!(it, PendingRequest::Read(_))) {
+        while let Some(LearnerRequest::Read(read)) = waiting.pop_front_if(|it| matches!(it, LearnerRequest::Read(_))) {
             reads.push(DeferredReply::Read(read));
         }
         if waiting.is_empty() {
@@ -223,7 +225,7 @@ impl Replica {
         self.read_only.looking_since_ms.get_or_insert(self.now.monotonic_ms);
         if !self.read_only.serving && self.read_only_due_ms() <= self.now.monotonic_ms {
             self.read_only.serving = true;
-            self.outputs.push_back(Output::ReadOnly(true));
+            self.outputs.push_back(ReplicaOutput::ReadOnly(true));
         }
     }
 
@@ -238,16 +240,16 @@ impl Replica {
     }
 
     fn end_read_only(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ClientState::new(&self.config));
-        self.outputs.extend(clients.connections.sorted().map(|(conn, _)| Output::Close { conn }));
-        self.outputs.push_back(Output::ReadOnly(false));
+        let clients = std::mem::replace(&mut self.clients, ClientSessions::new(&self.config));
+        self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
+        self.outputs.push_back(ReplicaOutput::ReadOnly(false));
     }
 
     /// Handles a connect request while there is no leader. Only new read-only sessions are accepted; existing sessions
     /// cannot be resumed.
     pub(super) fn connect_read_only(&mut self, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
         if !self.read_only.serving || request.read_only != Some(true) || request.session_id != 0 {
-            self.outputs.push_back(Output::Close { conn });
+            self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
         let session = self.session_ids.next_id();
@@ -255,12 +257,12 @@ impl Replica {
         self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
         let mut response = accept_response(session, timeout_ms, request.read_only);
         response.read_only = Some(true);
-        self.outputs.push_back(Output::Connected { conn, response });
+        self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }
 
     /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.
-    pub(super) fn on_read_only_request(&mut self, request: Request) {
-        let Request { conn, session, xid, op, .. } = request;
+    pub(super) fn on_read_only_request(&mut self, request: ReplicaRequest) {
+        let ReplicaRequest { conn, session, xid, op, .. } = request;
         if route(op.code()).0 == RequestRoute::Read {
             return self.reply_now([DeferredReply::Read(request)]);
         }
@@ -279,7 +281,7 @@ impl Replica {
         for session in self.clients.sessions.take_expired(self.now.monotonic_ms) {
             self.clients.sessions.remove(session);
             if let Some(conn) = self.local_owner(session) {
-                self.outputs.push_back(Output::Close { conn });
+                self.outputs.push_back(ReplicaOutput::Close { conn });
                 self.clients.connections.remove(conn);
             }
             self.clients.owners.remove(session);

@@ -7,32 +7,37 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::learner::Revalidation;
-use super::{ConnId, Output, Replica, Request, SessionOwner, Timestamp, TxnOrigin};
+use super::learner::PendingRevalidation;
+use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
 use crate::state::session::{password, password_matches};
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::quorum::ForwardedRequest;
 use crate::wire::txn::{Txn, TxnHeader};
-use crate::zab::{LinkId, Role};
+use crate::zab::{LinkId, ZabRole};
 
 impl Replica {
     pub(super) fn connect(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest) {
         let last_processed = self.applied;
         if request.last_zxid_seen > last_processed {
-            tracing::info!(conn, client_zxid = %request.last_zxid_seen, server_zxid = %last_processed, "refusing client that has seen a newer zxid");
-            self.outputs.push_back(Output::Close { conn });
+            tracing::info!(
+                conn,
+                client_zxid = %request.last_zxid_seen,
+                server_zxid = %last_processed,
+                "refusing client that has seen a newer zxid"
+            );
+            self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
         let timeout_ms =
             request.timeout_ms.clamp(self.config.min_session_timeout_ms, self.config.max_session_timeout_ms);
-        if self.role == Role::Looking {
+        if self.role == ZabRole::Looking {
             return self.connect_read_only(conn, request, timeout_ms);
         }
         if self.backlog.has_role_change() || (self.is_leader() && !self.config.leader_serves) {
             // The role is about to change, or this is a leader with `leaderServes` off. The client will try another
             // member.
-            self.outputs.push_back(Output::Close { conn });
+            self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
         if request.session_id == 0 {
@@ -54,13 +59,13 @@ impl Replica {
         if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
             self.clients.owners.remove(session);
             self.clients.connections.remove(old);
-            self.outputs.push_back(Output::Close { conn: old });
+            self.outputs.push_back(ReplicaOutput::Close { conn: old });
         }
         let read_only = request.read_only;
         if !password_matches(session, request.password.as_deref().unwrap_or_default()) {
             self.reject_resume(conn, session, read_only);
         } else if !self.is_leader() {
-            self.revalidate(session, Revalidation { conn, timeout_ms, read_only });
+            self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only });
         } else if self.clients.sessions.touch(session, now.monotonic_ms).is_ok() {
             self.clients.sessions.open(session, timeout_ms as u64, now.monotonic_ms);
             self.accept_resume(conn, session, timeout_ms, read_only);
@@ -74,7 +79,7 @@ impl Replica {
     pub(super) fn accept_resume(&mut self, conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool>) {
         self.attach_session(conn, session, timeout_ms);
         let response = accept_response(session, timeout_ms, read_only);
-        self.outputs.push_back(Output::Connected { conn, response });
+        self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }
 
     pub(super) fn reject_resume(&mut self, conn: ConnId, session: i64, read_only: Option<bool>) {
@@ -86,7 +91,7 @@ impl Replica {
         let password = Some(Bytes::from_static(&[0; PASSWORD_LENGTH]));
         let read_only = read_only.map(|_| false);
         let response = ConnectResponse { password, read_only, ..ConnectResponse::default() };
-        self.outputs.push_back(Output::Connected { conn, response });
+        self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }
 
     pub(super) fn attach_session(&mut self, conn: ConnId, session: i64, timeout_ms: i32) {
@@ -110,7 +115,7 @@ pub(super) fn accept_response(session_id: i64, timeout_ms: i32, requested_read_o
 /// The session timeout, in milliseconds, that marks a partly closed session in the log. No client can negotiate this
 /// value. A ZooKeeper leader simply lets such a session expire.
 const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
-/// The cxid of a transaction that no client requested.
+/// The cxid of the transaction that marks a session as closing. No client requested that transaction.
 const NO_CXID: i32 = i32::MIN;
 /// In-flight session closes may use `1 / CLOSE_BUDGET_DIVISOR` of an iteration's work budget.
 const CLOSE_BUDGET_DIVISOR: u64 = 4;
@@ -120,11 +125,12 @@ const DELETE_OVERHEAD: usize = 32;
 
 /// The leader's queue of sessions to close.
 #[derive(Debug, Default)]
-pub(super) struct CloseQueue {
-    /// Session ids in closing order. A session that was closed early stays here but has no entry in `waiting`.
+pub(super) struct SessionCloseQueue {
+    /// Session ids in closing order. A session that was closed out of order stays in this list, but has no entry in
+    /// `waiting`.
     order: VecDeque<i64>,
     in_order: BTreeSet<i64>,
-    waiting: BTreeMap<i64, PendingClose>,
+    waiting: BTreeMap<i64, PendingSessionClose>,
     /// The zxid and work of each close that is proposed but not yet applied.
     in_flight: VecDeque<(Zxid, u64)>,
     in_flight_work: u64,
@@ -132,7 +138,7 @@ pub(super) struct CloseQueue {
 
 /// A queued session close.
 #[derive(Debug)]
-struct PendingClose {
+struct PendingSessionClose {
     cxid: i32,
     origin: TxnOrigin,
     /// Whether the session timed out.
@@ -144,9 +150,9 @@ struct PendingClose {
     deferred: Vec<DeferredRequest>,
 }
 
-impl PendingClose {
+impl PendingSessionClose {
     fn new(cxid: i32, origin: TxnOrigin, expired: bool) -> Self {
-        PendingClose { cxid, origin, expired, is_marked: false, deferred: Vec::new() }
+        PendingSessionClose { cxid, origin, expired, is_marked: false, deferred: Vec::new() }
     }
 }
 
@@ -154,7 +160,7 @@ impl PendingClose {
 #[derive(Debug)]
 pub(super) enum DeferredRequest {
     /// A request from a client of this member.
-    Local(Request),
+    Local(ReplicaRequest),
     /// A request forwarded by a learner.
     Forwarded(LinkId, ForwardedRequest),
     /// An attempt to resume the session on this member.
@@ -163,13 +169,13 @@ pub(super) enum DeferredRequest {
     Revalidate(LinkId, i32),
 }
 
-impl CloseQueue {
+impl SessionCloseQueue {
     /// Returns the deferred requests of `session`, or `None` if the session is not queued for closing.
     pub(super) fn deferred(&mut self, session: i64) -> Option<&mut Vec<DeferredRequest>> {
         self.waiting.get_mut(&session).map(|closing| &mut closing.deferred)
     }
 
-    fn push(&mut self, session: i64, closing: PendingClose) {
+    fn push(&mut self, session: i64, closing: PendingSessionClose) {
         self.waiting.insert(session, closing);
         if self.in_order.insert(session) {
             self.order.push_back(session);
@@ -195,20 +201,20 @@ impl CloseQueue {
 }
 
 impl Replica {
-    /// Marks `session` as unusable and queues its close. The close is proposed immediately unless many others are
-    /// pending.
+    /// Marks `session` as unusable and queues its close. The close starts immediately if no other close is queued and
+    /// the work budget for closes allows it.
     pub(super) fn close_session(&mut self, session: i64, cxid: i32, origin: TxnOrigin) {
         self.clients.sessions.set_closing(session);
-        self.enqueue_close(session, PendingClose::new(cxid, origin, false));
+        self.enqueue_close(session, PendingSessionClose::new(cxid, origin, false));
     }
 
     /// Queues the close of a session that timed out. The session tracker has already marked it as closing.
     pub(super) fn expire_session(&mut self, session: i64) {
         self.shared.counters().count_expired();
-        self.enqueue_close(session, PendingClose::new(0, TxnOrigin::Internal, true));
+        self.enqueue_close(session, PendingSessionClose::new(0, TxnOrigin::Internal, true));
     }
 
-    fn enqueue_close(&mut self, session: i64, closing: PendingClose) {
+    fn enqueue_close(&mut self, session: i64, closing: PendingSessionClose) {
         let is_next = self.leading.close_queue.waiting.is_empty() && self.has_close_budget();
         self.leading.close_queue.push(session, closing);
         if is_next {
@@ -243,7 +249,7 @@ impl Replica {
             self.leading.close_queue.push(session, closing);
             return;
         }
-        let PendingClose { cxid, origin, expired, deferred, .. } = closing;
+        let PendingSessionClose { cxid, origin, expired, deferred, .. } = closing;
         if expired {
             tracing::info!(session = format_args!("0x{session:x}"), "session expired");
         }
@@ -272,7 +278,7 @@ impl Replica {
     ///
     /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and
     /// does not let the client resume a session that has lost some of its znodes.
-    fn delete_ephemeral_batch(&mut self, session: i64, closing: &mut PendingClose) -> bool {
+    fn delete_ephemeral_batch(&mut self, session: i64, closing: &mut PendingSessionClose) -> bool {
         let batch_limit = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();

@@ -10,9 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 
 use super::ConnId;
-use crate::state::tree::{Change, DataTree};
+use crate::state::tree::{DataTree, TreeChange};
 use crate::state::watch::WatchTable;
-use crate::wire::{Acl, EventKind};
+use crate::wire::{Acl, WatchEventType};
 
 /// The destination of watch events and replies, which queues them on client connections. Its methods are called with
 /// the tree locked and must not block.
@@ -22,11 +22,11 @@ use crate::wire::{Acl, EventKind};
 pub trait EventSink: Send + Sync {
     /// Queues the event `frame` on each of `connections` that `acl` grants read permission. It must be sent before
     /// anything queued later.
-    fn deliver(&self, kind: EventKind, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
+    fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
 
     /// Reports ephemeral znodes that were deleted because their session ended. The session id is 0 if the znodes were
     /// deleted in batches ahead of the close.
-    fn ephemerals_removed(&self, _session: i64, _changes: &[Change]) {}
+    fn ephemerals_removed(&self, _session: i64, _changes: &[TreeChange]) {}
 
     /// Queues one or more reply frames on `conn`, after all events already delivered to it. If `close` is set, the
     /// connection is closed after these frames.
@@ -34,7 +34,7 @@ pub trait EventSink: Send + Sync {
 }
 
 /// The tree, watches and sessions, shared between the replica and the connection tasks.
-pub struct SharedState {
+pub struct SharedReplicaState {
     tree: RwLock<DataTree>,
     watches: Mutex<WatchTable>,
     sessions: Mutex<BTreeMap<i64, i32>>,
@@ -75,16 +75,16 @@ impl ReplicaCounters {
     }
 }
 
-impl std::fmt::Debug for SharedState {
+impl std::fmt::Debug for SharedReplicaState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SharedState").finish_non_exhaustive()
+        f.debug_struct("SharedReplicaState").finish_non_exhaustive()
     }
 }
 
-impl SharedState {
+impl SharedReplicaState {
     /// Creates the shared state from a recovered tree and a map of session ids to timeouts in milliseconds.
     pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn EventSink>) -> Self {
-        SharedState {
+        SharedReplicaState {
             watches: Mutex::new(WatchTable::with_seed(tree.seed())),
             tree: RwLock::new(tree),
             sessions: Mutex::new(sessions),

@@ -8,16 +8,16 @@ use super::request::create_mode;
 use super::{ReplicaConfig, Timestamp};
 use crate::state::auth;
 use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaStatus};
-use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersion, SetAclRequest, SetDataRequest};
+use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
-use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, Ttl, Zxid, path, quota};
+use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode, Perms, Zxid, path, quota};
 
 /// The context for validating one write request.
 pub(super) struct WriteValidator<'a> {
     pub(super) config: &'a ReplicaConfig,
     pub(super) tree: &'a DataTree,
     pub(super) pending: &'a mut PendingTree,
-    pub(super) quota_log: &'a mut QuotaWarnings,
+    pub(super) quota_warnings: &'a mut QuotaWarningLimiter,
     pub(super) session: i64,
     pub(super) ids: &'a [Id],
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
@@ -62,7 +62,7 @@ impl WriteValidator<'_> {
         }))
     }
 
-    pub(super) fn delete(&mut self, request: &PathVersion) -> Result<Txn, ErrorCode> {
+    pub(super) fn delete(&mut self, request: &PathVersionRequest) -> Result<Txn, ErrorCode> {
         let path = &request.path;
         precheck_path(path)?;
         if path::UNDELETABLE.contains(&path.as_str()) {
@@ -82,7 +82,7 @@ impl WriteValidator<'_> {
     pub(super) fn reap(&mut self, path: &str) -> Result<Txn, ErrorCode> {
         let node = self.node(path).ok_or(ErrorCode::NoNode)?;
         let owner = node.stat.ephemeral_owner;
-        if owner != Ttl::CONTAINER_OWNER && Ttl::from_owner(owner).is_none() {
+        if owner != EphemeralOwnerCodec::CONTAINER_OWNER && EphemeralOwnerCodec::decode_ttl(owner).is_none() {
             return Err(ErrorCode::BadArguments);
         }
         if node.children > 0 {
@@ -110,7 +110,7 @@ impl WriteValidator<'_> {
         Ok(self.stage(Txn::SetAcl { path: request.path, acl, version }))
     }
 
-    pub(super) fn check(&mut self, request: PathVersion) -> Result<Txn, ErrorCode> {
+    pub(super) fn check(&mut self, request: PathVersionRequest) -> Result<Txn, ErrorCode> {
         let node = self.checked_node(&request.path, Perms::READ)?;
         expect_version(request.version, node.stat.version)?;
         Ok(Txn::Check { path: request.path, version: node.stat.version.wrapping_add(1) })
@@ -167,7 +167,8 @@ fn precheck_path(path: &str) -> Result<(), ErrorCode> {
     if path.contains('/') && !path.contains('\0') { Ok(()) } else { Err(ErrorCode::BadArguments) }
 }
 
-/// Appends the sequence number to `path`. As in ZooKeeper, the counter stops at 2^31 − 1, so no name follows that one.
+/// Appends the ten-digit sequence number to `path`. As in ZooKeeper, the parent's counter stops at 2^31 − 1, so later
+/// sequential creates all get that number.
 fn sequential_path(path: &str, counter: i32) -> String {
     format!("{path}{counter:010}")
 }
@@ -177,7 +178,7 @@ fn expect_version(expected: i32, actual: i32) -> Result<(), ErrorCode> {
 }
 
 fn is_ephemeral(owner: i64) -> bool {
-    owner != 0 && owner != Ttl::CONTAINER_OWNER && Ttl::from_owner(owner).is_none()
+    owner != 0 && owner != EphemeralOwnerCodec::CONTAINER_OWNER && EphemeralOwnerCodec::decode_ttl(owner).is_none()
 }
 
 impl WriteValidator<'_> {
@@ -299,7 +300,7 @@ impl WriteValidator<'_> {
             let new = used.saturating_add(change);
             let (limit, kind) = if hard > -1 { (hard, "hard") } else { (soft, "soft") };
             if limit > -1 && new > limit {
-                self.quota_log.exceeded(self.now, &quota, resource, new, limit, kind);
+                self.quota_warnings.exceeded(self.now, &quota, resource, new, limit, kind);
                 if hard > -1 && self.config.enforce_quota {
                     return Err(ErrorCode::QuotaExceeded);
                 }
@@ -314,12 +315,12 @@ const QUOTA_WARNING_INTERVAL_MS: u64 = 1_000;
 
 /// A rate limiter for "quota exceeded" warnings, which counts the warnings that it suppresses.
 #[derive(Debug, Default)]
-pub(super) struct QuotaWarnings {
+pub(super) struct QuotaWarningLimiter {
     next_ms: u64,
     suppressed: u64,
 }
 
-impl QuotaWarnings {
+impl QuotaWarningLimiter {
     pub(super) fn exceeded(
         &mut self,
         now: Timestamp,
@@ -335,6 +336,14 @@ impl QuotaWarnings {
         }
         self.next_ms = now.monotonic_ms + QUOTA_WARNING_INTERVAL_MS;
         let suppressed = std::mem::take(&mut self.suppressed);
-        tracing::warn!(path = quota.path, resource, usage, limit, kind, suppressed, "quota exceeded");
+        tracing::warn!(
+            path = quota.path,
+            resource,
+            usage,
+            limit,
+            kind,
+            suppressed,
+            "quota exceeded; the write is rejected only if the limit is hard and enforceQuota is set"
+        );
     }
 }

@@ -31,7 +31,8 @@ pub enum ServerError {
     },
     /// `datadir.autocreate=false`, and a directory is missing.
     #[error(
-        "{} does not exist, and datadir.autocreate=false: mount or create it, or correct dataDir and dataLogDir", directory.display()
+        "{} does not exist, and datadir.autocreate=false: mount or create it, or correct dataDir and \
+         dataLogDir", directory.display()
     )]
     NoDirectory {
         /// The missing directory.
@@ -39,8 +40,8 @@ pub enum ServerError {
     },
     /// `db.autocreate=false`, and a standalone server has no data.
     #[error(
-        "{0} holds no snapshot and no transaction, and db.autocreate=false: restore the data; if this server is new, create \
-         the file {0}/initialize and start again", data_dir.display()
+        "{0} holds no snapshot and no transaction, and db.autocreate=false: restore the data; if this server is \
+         new, create the file {0}/initialize and start again", data_dir.display()
     )]
     NoDatabase {
         /// The data directory.
@@ -49,7 +50,7 @@ pub enum ServerError {
     /// The client port could not be bound.
     #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source))]
     Bind {
-        /// The address.
+        /// The client address that could not be bound.
         address: SocketAddr,
         /// The underlying I/O error.
         source: io::Error,
@@ -57,7 +58,7 @@ pub enum ServerError {
     /// An HTTP port could not be bound.
     #[error("cannot listen for HTTP on {address}: {source}; use {keys} to choose another address")]
     BindAdmin {
-        /// The address.
+        /// The HTTP address that could not be bound.
         address: SocketAddr,
         /// The configuration keys that set the address.
         keys: &'static str,
@@ -66,16 +67,17 @@ pub enum ServerError {
     },
     /// The quorum port or election port could not be bound.
     #[error(
-        "cannot listen on the {port} {address}: {source}. The file myid in dataDir says that this is server {server_id}: if that \
-         is wrong, correct the file. Otherwise server.{server_id} must name a local address and free ports. Only if \
-         other members reach this server through a non-local address, set quorumListenOnAllIPs=true"
+        "cannot listen on the {port} {address}: {source}. The file myid in dataDir says that this is server \
+         {server_id}: if that is wrong, correct the file. Otherwise server.{server_id} must name a local address \
+         and free ports. Only if other members reach this server through a non-local address, set \
+         quorumListenOnAllIPs=true"
     )]
     BindQuorum {
         /// This member's server ID.
         server_id: ServerId,
         /// The name of the port: quorum or election.
         port: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: HostPort,
         /// The underlying I/O error.
         source: io::Error,
@@ -83,7 +85,8 @@ pub enum ServerError {
     /// The TLS keys or certificates are unusable.
     #[error("{prefix}.*: {error}")]
     Tls {
-        /// The prefix of the affected keys: `ssl` for client connections, `ssl.quorum` for member connections.
+        /// The prefix of the affected keys, for the message: `ssl` for client connections, `ssl.quorum` for member
+        /// connections, or `HTTPS by ssl.quorum` for the admin port.
         prefix: &'static str,
         /// The underlying TLS error.
         error: TlsError,
@@ -99,18 +102,20 @@ pub enum ServerError {
     Thread(#[source] io::Error),
     /// The disk failed or a thread exited while the server was running. The log has the cause.
     #[error(
-        "the server stopped after a fatal error, usually a disk failure: see the log lines above, fix the cause and restart"
+        "the server stopped after a fatal error, usually a disk failure: see the log lines above, fix the cause \
+         and restart"
     )]
     DiskFailed,
 }
 
 /// Recovery advice for a corrupt member. It requires a quorum of other members, because an empty member that takes part
 /// in an election could elect a leader that lacks acknowledged writes.
-const MEMBER_RECOVERY_ADVICE: &str = "If the other members form a quorum without this one, it can copy everything from them: move version-2 of \
-     dataDir and of dataLogDir aside, set db.autocreate=false, do not create the file initialize, and start it. Without such a quorum do not \
-     start it empty";
-const STANDALONE_RECOVERY_ADVICE: &str = "Restore the directory from a backup if you have one. Otherwise `menagerie log verify` lists the intact files, and `menagerie log \
-     truncate` rolls back to the last transaction before the damage. Later writes are lost, even acknowledged ones";
+const MEMBER_RECOVERY_ADVICE: &str = "If the other members form a quorum without this one, it can copy everything \
+    from them: move version-2 of dataDir and of dataLogDir aside, set db.autocreate=false, do not create the file \
+    initialize, and start it. Without such a quorum do not start it empty";
+const STANDALONE_RECOVERY_ADVICE: &str = "Restore the directory from a backup if you have one. Otherwise \
+    `menagerie log verify` lists the intact files, and `menagerie log truncate` rolls back to the last transaction \
+    before the damage. Later writes are lost, even acknowledged ones";
 
 fn bind_hint(error: &io::Error) -> &'static str {
     match error.kind() {
@@ -132,8 +137,8 @@ fn hint(error: &storage::Error) -> &'static str {
 }
 
 impl ServerError {
-    /// Returns the process exit code, matching ZooKeeper: 2 for configuration errors, 3 for data directory errors, 14
-    /// for quorum port errors, and 1 otherwise.
+    /// Returns the process exit code, matching ZooKeeper: 2 for configuration errors (including TLS and Kerberos keys),
+    /// 3 for data directory and disk errors, 14 if the quorum or election port cannot be bound, and 1 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             ServerError::Config(ConfigError::DataDir { .. })
@@ -159,13 +164,13 @@ mod tests {
     /// Regression test: a mistyped address produced the hint that another server is running.
     #[test]
     fn bind_error_hint_matches_the_cause() {
-        for (kind, words) in [
+        for (kind, expected) in [
             (io::ErrorKind::AddrInUse, "is another server running there?"),
             (io::ErrorKind::AddrNotAvailable, "does not have that address: correct clientPortAddress"),
             (io::ErrorKind::PermissionDenied, "a clientPort of 1024 or above"),
         ] {
             let error = ServerError::Bind { address: ([10, 99, 99, 99], 1).into(), source: kind.into() };
-            assert!(error.to_string().contains(words), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 

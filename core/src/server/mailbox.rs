@@ -8,59 +8,59 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use tokio::sync::oneshot;
 
-use crate::replica::{ConnId, Request};
-use crate::server::quorum::InputBatch;
+use crate::replica::{ConnId, ReplicaRequest};
+use crate::server::quorum::PeerInputBatch;
 use crate::state::tree::DataTree;
 use crate::wire::proto::ConnectRequest;
 use crate::zab::{self, WriteSeq};
 
 /// Error indicating that the event loop has stopped or must stop.
 #[derive(Debug)]
-pub(super) struct Stopped;
+pub(super) struct LoopStopped;
 
 /// An event loop whose iterations can run on any thread.
 pub(super) trait InlineRunner: Send + Sync {
     /// Runs an iteration with `event` on the calling thread, unless the event loop is busy. Returns an event to queue
     /// for the replica thread, if any: `event` itself if the loop was busy.
-    fn try_run_inline(&self, event: Event) -> Option<Event>;
+    fn try_run_inline(&self, event: LoopEvent) -> Option<LoopEvent>;
 }
 
 /// The sending half of the event channel. Events from one sender are processed in order.
 #[derive(Clone)]
-pub(super) struct Mailbox {
-    queue: Sender<Event>,
-    shared: Arc<MailboxState>,
+pub(super) struct LoopEventSender {
+    queue: Sender<LoopEvent>,
+    shared: Arc<EventChannelState>,
 }
 
 /// The receiving half of the event channel.
-pub(super) struct Inbox {
-    pub(super) queue: Receiver<Event>,
-    shared: Arc<MailboxState>,
+pub(super) struct LoopEventReceiver {
+    pub(super) queue: Receiver<LoopEvent>,
+    shared: Arc<EventChannelState>,
 }
 
 #[derive(Default)]
-struct MailboxState {
+struct EventChannelState {
     /// Number of events that were sent but have not reached the event loop yet.
     in_flight: AtomicUsize,
     runner: OnceLock<Weak<dyn InlineRunner>>,
 }
 
 /// Creates an event channel.
-pub(super) fn open() -> (Mailbox, Inbox) {
+pub(super) fn open() -> (LoopEventSender, LoopEventReceiver) {
     let ((sender, receiver), shared) = (mpsc::channel(), Arc::default());
-    (Mailbox { queue: sender, shared: Arc::clone(&shared) }, Inbox { queue: receiver, shared })
+    (LoopEventSender { queue: sender, shared: Arc::clone(&shared) }, LoopEventReceiver { queue: receiver, shared })
 }
 
-impl Mailbox {
+impl LoopEventSender {
     /// Queues an event for the replica thread.
-    pub(super) fn send(&self, event: Event) -> Result<(), Stopped> {
+    pub(super) fn send(&self, event: LoopEvent) -> Result<(), LoopStopped> {
         self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
-        self.queue.send(event).map_err(|_| Stopped)
+        self.queue.send(event).map_err(|_| LoopStopped)
     }
 
-    /// Like [`Mailbox::send`], but runs the iteration on the calling thread if the event loop is idle. The caller must
-    /// not hold any lock, especially the tree lock.
-    pub(super) fn send_or_run_inline(&self, event: Event) -> Result<(), Stopped> {
+    /// Like [`LoopEventSender::send`], but runs the iteration on the calling thread if the event loop is idle. The
+    /// caller must not hold any lock, especially the tree lock.
+    pub(super) fn send_or_run_inline(&self, event: LoopEvent) -> Result<(), LoopStopped> {
         let is_next = self.shared.in_flight.load(Ordering::Acquire) == 0;
         let left = match self.shared.runner.get().filter(|_| is_next).and_then(Weak::upgrade) {
             Some(runner) => runner.try_run_inline(event),
@@ -70,7 +70,7 @@ impl Mailbox {
     }
 }
 
-impl Inbox {
+impl LoopEventReceiver {
     /// Allows senders to run iterations of `runner` inline from now on.
     pub(super) fn enable_inline(&self, runner: Weak<dyn InlineRunner>) {
         self.shared.runner.get_or_init(|| runner);
@@ -84,16 +84,16 @@ impl Inbox {
 
 /// An input to the event loop.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum LoopEvent {
     /// A client's connect request.
     Connect { conn: ConnId, request: ConnectRequest },
     /// Requests from one connection, in order. `sent_ms` is the monotonic time at which they were queued.
-    Requests { requests: Vec<Request>, sent_ms: u64 },
+    Requests { requests: Vec<ReplicaRequest>, sent_ms: u64 },
     /// A client connection closed.
     Disconnected(ConnId),
-    /// Input from another ensemble member.
-    Peer(InputBatch),
-    /// All writes up to this sequence number are durable.
+    /// Zab inputs from the quorum transport, a log reader thread or the store of received snapshots.
+    Peer(PeerInputBatch),
+    /// All disk writes up to this sequence number are durable.
     Persisted(WriteSeq),
     /// The tree and session timeouts (in milliseconds), reloaded from disk after the write `through`.
     Reloaded { through: WriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
@@ -118,7 +118,7 @@ mod tests {
 
     /// A fake event loop that is always idle and counts its iterations.
     impl InlineRunner for AtomicUsize {
-        fn try_run_inline(&self, _: Event) -> Option<Event> {
+        fn try_run_inline(&self, _: LoopEvent) -> Option<LoopEvent> {
             self.fetch_add(1, Ordering::Relaxed);
             None
         }
@@ -128,15 +128,15 @@ mod tests {
     fn inline_event_does_not_overtake_a_queued_event() {
         let ((mailbox, inbox), iterations) = (open(), Arc::new(AtomicUsize::new(0)));
         inbox.enable_inline(Arc::<AtomicUsize>::downgrade(&iterations));
-        mailbox.send(Event::Persisted(1)).unwrap();
+        mailbox.send(LoopEvent::Persisted(1)).unwrap();
         // Simulate the replica thread having dequeued the event while it still waits for the event loop's lock.
         inbox.queue.try_recv().unwrap();
-        mailbox.send_or_run_inline(Event::Persisted(2)).unwrap();
-        assert!(matches!(inbox.queue.try_recv(), Ok(Event::Persisted(2))));
+        mailbox.send_or_run_inline(LoopEvent::Persisted(2)).unwrap();
+        assert!(matches!(inbox.queue.try_recv(), Ok(LoopEvent::Persisted(2))));
         inbox.mark_received(2);
-        mailbox.send_or_run_inline(Event::Persisted(3)).unwrap();
+        mailbox.send_or_run_inline(LoopEvent::Persisted(3)).unwrap();
         assert_eq!((iterations.load(Ordering::Relaxed), inbox.queue.try_iter().count()), (1, 0));
         drop((iterations, inbox));
-        assert!(mailbox.send_or_run_inline(Event::Persisted(4)).is_err());
+        assert!(mailbox.send_or_run_inline(LoopEvent::Persisted(4)).is_err());
     }
 }

@@ -1,10 +1,10 @@
 //! The server runtime around the `Replica` state machine: tokio sockets, a disk thread and the replica thread.
 //!
 //! ```text
-//!  sockets ─ connection tasks ──Event──▶ event loop (Replica) ──DiskTask──▶ disk thread
-//!     ▲          │ reads: Shared              │    ▲                             │
-//!     └──────────┴──────────◀──Outgoing───────┘ ▲  └────────── Persisted ────────┘
-//!                                               └──InputBatch── quorum ⇄ other members
+//!  sockets ─ connection tasks ──LoopEvent──▶ event loop (Replica) ──DiskTask──▶ disk thread
+//!     ▲          │ reads: SharedReplicaState      │ ▲  ▲                             │
+//!     └──────────┴───────◀──OutgoingMessage───────┘ │  └────────── Persisted ────────┘
+//!                                                   └──PeerInputBatch── quorum ⇄ other members
 //! ```
 //!
 //! The event loop normally runs on the replica thread. While that thread sleeps, the sender of an event may run an
@@ -36,7 +36,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use context::ServerContext;
-use mailbox::Event;
+use mailbox::LoopEvent;
 use quorum::QuorumTransport;
 
 #[doc(hidden)]
@@ -47,7 +47,7 @@ pub use error::ServerError;
 #[doc(hidden)]
 pub use monitor::four_letter_client::FourLetterClient;
 
-pub use crate::zab::{Role, ServerId};
+pub use crate::zab::{ServerId, ZabRole};
 
 /// The version string that monitoring tools parse, in ZooKeeper's format: the compatible ZooKeeper release, then
 /// Menagerie's version. The build date is omitted to keep builds reproducible.
@@ -103,12 +103,12 @@ impl Server {
     }
 
     /// Returns this server's role in the ensemble. A standalone server reports itself as the leader.
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> ZabRole {
         *self.context.roles.borrow()
     }
 
     /// Returns a receiver for role changes. The channel closes when the server stops.
-    pub fn roles(&self) -> watch::Receiver<Role> {
+    pub fn roles(&self) -> watch::Receiver<ZabRole> {
         self.context.roles.clone()
     }
 
@@ -126,7 +126,7 @@ impl Server {
         if let Some(quorum) = &self.quorum {
             let (done, resigned) = oneshot::channel();
             let timeout = Duration::from_millis(self.context.config.tick_time_ms.into());
-            if self.context.events.send(Event::Resign(done)).is_ok() {
+            if self.context.events.send(LoopEvent::Resign(done)).is_ok() {
                 // A timeout is harmless: the other members elect a new leader either way.
                 let _ = tokio::time::timeout(timeout, resigned).await;
                 quorum.flush(timeout).await;
@@ -161,17 +161,17 @@ impl Server {
     /// sends no consensus messages. Reads on open connections are still served.
     #[doc(hidden)]
     pub fn pause(&self) -> PauseGuard {
-        let (hold, held) = mpsc::channel();
+        let (release_tx, release_rx) = mpsc::channel();
         // If the replica thread has already exited, there is nothing to pause.
-        let _ = self.context.events.send(Event::Pause(held));
-        PauseGuard { _hold: hold }
+        let _ = self.context.events.send(LoopEvent::Pause(release_rx));
+        PauseGuard { _release_tx: release_tx }
     }
 
     fn signal_stop(&self) {
         self.context.stop.cancel();
         self.context.registry.close();
         self.context.tasks.close();
-        let _ = self.context.events.send(Event::Stop);
+        let _ = self.context.events.send(LoopEvent::Stop);
     }
 }
 
@@ -179,7 +179,7 @@ impl Server {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct PauseGuard {
-    _hold: mpsc::Sender<()>,
+    _release_tx: mpsc::Sender<()>,
 }
 
 impl Drop for Server {
@@ -194,14 +194,14 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// Runs a server until `shutdown` completes or the server fails.
+/// Runs a server until `shutdown` completes or the server fails. After a restore over HTTP, starts the server again.
 ///
 /// `shutdown` also interrupts startup. A recovery in progress then finishes in the background and is discarded.
 /// `on_started` is called after each start, once the data is loaded and the ports are open, even if there is no leader
 /// yet.
 ///
 /// # Errors
-/// Returns the errors of [`Server::start`], or [`ServerError::DiskFailed`] if the disk fails later.
+/// Returns the errors of [`Server::start`], or [`ServerError::DiskFailed`] if the disk or a server thread fails later.
 #[doc(hidden)]
 pub async fn run(
     mut config: ServerConfig,

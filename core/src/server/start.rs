@@ -13,28 +13,28 @@ use tokio_util::task::TaskTracker;
 use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
-use super::context::client_tls::ClientTls;
-use super::context::registry::{ConnectionRegistry, ConnectionSink};
+use super::context::client_tls::ClientTlsAcceptor;
+use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
-use super::context::throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
-use super::disk::history::{HistoryReaders, LogLocation};
+use super::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
+use super::disk::history::{LogHistoryReaders, LogLocation};
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
 use super::disk::snapshotter::Snapshotter;
-use super::disk::space::DiskSpace;
-use super::disk::writer::{DiskTask, DiskWriter};
+use super::disk::space::DiskSpaceMonitor;
+use super::disk::writer::{DiskTask, DiskWorker};
 use super::driver::event_loop::EventLoop;
-use super::driver::peers::{LocalMember, Peers, ReceivedSnapshots};
+use super::driver::peers::{PeerDriver, ReceivedSnapshots, ReconfigTargets};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
-use super::mailbox::{self, Event, Inbox, Mailbox};
-use super::quorum::{InputSink, MemberSettings, QuorumTransport};
+use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
+use super::quorum::{MemberSettings, PeerInputSink, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
-use super::telemetry::clock::Clock;
-use super::telemetry::metrics::{EnsembleMeter, Metrics};
+use super::telemetry::clock::UptimeClock;
+use super::telemetry::metrics::{EnsembleMetricsRecorder, ServerMetrics};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
-use crate::replica::{self, Replica, SharedState};
+use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, SnapshotDue, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, SnapshotAction, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::HostPort;
 use crate::zab;
 
@@ -50,12 +50,12 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let ports = ClientPorts::open(&config, client_address_rx)?;
     let (address, secure_address) = (ports.address(), ports.secure_address());
     let tls_config = config.clone();
-    let tls = blocking(move || ClientTls::new(&tls_config)).await?;
+    let tls = blocking(move || ClientTlsAcceptor::new(&tls_config)).await?;
     super::config::keytab::check(&config).await?;
     let admin_config = config.clone();
     let serve_http = blocking(move || open_http(&admin_config)).await?;
-    let clock = Clock::start();
-    let metrics = Arc::new(Metrics::default());
+    let clock = UptimeClock::start();
+    let metrics = Arc::new(ServerMetrics::default());
     let member = MemberSettings::from_config(&config);
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover(&recovering.0, recovering.1.as_ref())).await?;
@@ -69,9 +69,9 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
         Some(member) => Some(open_quorum(&config, member, events.clone(), client_address_tx).await?),
         None => None,
     };
-    let started = StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver };
+    let resources = StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
-    let mut server = blocking(move || assemble(config, member, started, recovered, peers)).await?;
+    let mut server = blocking(move || assemble(config, member, resources, recovered, peers)).await?;
     if server.context.config.is_distributed() {
         tracing::info!(address = %server.address(), "listening for clients; serving starts once a leader is elected");
     } else {
@@ -118,27 +118,27 @@ async fn blocking<T: Send + 'static>(
 struct StartupResources {
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
-    tls: Option<ClientTls>,
-    clock: Clock,
-    metrics: Arc<Metrics>,
-    events: Mailbox,
-    event_receiver: Inbox,
+    tls: Option<ClientTlsAcceptor>,
+    clock: UptimeClock,
+    metrics: Arc<ServerMetrics>,
+    events: LoopEventSender,
+    event_receiver: LoopEventReceiver,
 }
 
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
     member: &MemberSettings,
-    events: Mailbox,
+    events: LoopEventSender,
     client_port: watch::Sender<Option<HostPort>>,
-) -> Result<Peers, ServerError> {
+) -> Result<PeerDriver, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
     // Send errors are ignored, because they only occur while the server is stopping.
     let mailbox = events.clone();
-    let inputs: InputSink = Arc::new(move |batch| {
-        let dispatch = if batch.is_broadcast() { Mailbox::send_or_run_inline } else { Mailbox::send };
-        let _ = dispatch(&mailbox, Event::Peer(batch));
+    let inputs: PeerInputSink = Arc::new(move |batch| {
+        let dispatch = if batch.is_broadcast() { LoopEventSender::send_or_run_inline } else { LoopEventSender::send };
+        let _ = dispatch(&mailbox, LoopEvent::Peer(batch));
     });
     let store = Arc::clone(&snapshots);
     let quorum = QuorumTransport::start(member.transport.clone(), inputs, store).await?;
@@ -150,43 +150,40 @@ async fn open_quorum(
         log_dir: version_dir(&config.data_log_dir),
         max_entry_bytes: config.max_entry_bytes(),
     };
-    let readers = HistoryReaders::new(location, events);
+    let readers = LogHistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = LocalMember { id: config.server_id, files, client_port };
-    Ok(Peers::new(quorum, snapshots, history, own))
+    let own = ReconfigTargets { id: config.server_id, files, client_port };
+    Ok(PeerDriver::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
     member: Option<MemberSettings>,
-    started: StartupResources,
+    resources: StartupResources,
     recovered: RecoveredState,
-    peers: Option<Peers>,
+    peers: Option<PeerDriver>,
 ) -> Result<Server, ServerError> {
-    let StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver } = started;
+    let StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver } = resources;
     let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge } = recovered;
-    let (registry, auth) = (Arc::new(ConnectionRegistry::default()), config.auth.clone());
+    let registry = Arc::new(ConnectionRegistry::default());
     let (audit, audit_thread) = open_audit(&config)?;
-    let shared = build_shared_state(&config, tree, sessions, ConnectionSink::new(&registry, &auth, &metrics, &audit));
+    let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
+    let shared = build_shared_state(&config, tree, sessions, sink);
     let replica = make_replica(&config, member.zip(history), &shared, clock.now())?;
     let snapshotter = Arc::new(Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&metrics)));
-    if needs_snapshot {
-        snapshotter.write()?;
-    }
-    storage::remove_initialize_marker(disk().as_ref(), &directories(&config))?;
-    snapshotter.start_purge_thread();
-    let writer = DiskWriter {
+    finish_recovery(&config, &snapshotter, needs_snapshot)?;
+    let writer = DiskWorker {
         store,
         _locks: locks,
         trigger: snapshot_trigger(&config, txns_replayed, needs_snapshot, &snapshotter),
-        space: DiskSpace::new(&config, Arc::clone(&metrics)),
+        space: DiskSpaceMonitor::new(&config, Arc::clone(&metrics)),
         snapshotter: Arc::clone(&snapshotter),
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         clock,
         metrics: Arc::clone(&metrics),
     };
     let ((role, roles), (disk, tasks)) = (watch::channel(replica.role()), mpsc::channel());
-    let (quorum, read_only) = (peers.as_ref().map(Peers::quorum), Arc::new(AtomicBool::new(false)));
+    let (quorum, read_only) = (peers.as_ref().map(PeerDriver::quorum), Arc::new(AtomicBool::new(false)));
     let event_loop = EventLoop {
         replica,
         shared: Arc::clone(&shared),
@@ -198,7 +195,7 @@ fn assemble(
         role,
         disk,
         read_only: Arc::clone(&read_only),
-        meter: EnsembleMeter::new(clock.monotonic_ms()),
+        meter: EnsembleMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
         to_close: VecDeque::new(),
@@ -207,7 +204,7 @@ fn assemble(
     let mut threads = start_threads(event_loop, event_receiver, writer, tasks, &events, &failed)?;
     threads.extend(audit_thread);
     let context = ServerContext {
-        auth,
+        auth: config.auth.clone(),
         audit,
         shared,
         registry,
@@ -217,8 +214,8 @@ fn assemble(
         roles,
         read_only,
         outstanding: Arc::new(AtomicUsize::new(0)),
-        requests: request_throttle(&config),
-        large: Arc::new(LargeRequestLimiter::new(&config.throttle)),
+        write_throttle: request_throttle(&config),
+        large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         new_sessions: SessionThrottle::new(config.throttle.new_sessions.clone()),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
@@ -235,14 +232,28 @@ fn assemble(
     Ok(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None })
 }
 
+/// Writes the snapshot that recovery asked for, if any. Only then removes the `initialize` marker and starts purging.
+fn finish_recovery(
+    config: &ServerConfig,
+    snapshotter: &Arc<Snapshotter>,
+    needs_snapshot: bool,
+) -> Result<(), ServerError> {
+    if needs_snapshot {
+        snapshotter.write()?;
+    }
+    storage::remove_initialize_marker(disk().as_ref(), &directories(config))?;
+    snapshotter.start_purge_thread();
+    Ok(())
+}
+
 /// Builds the shared state that connections read from.
 fn build_shared_state(
     config: &ServerConfig,
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
-    sink: ConnectionSink,
-) -> Arc<SharedState> {
-    let shared = SharedState::new(tree, sessions, Box::new(sink));
+    sink: ConnectionEventSink,
+) -> Arc<SharedReplicaState> {
+    let shared = SharedReplicaState::new(tree, sessions, Box::new(sink));
     if let Some(kb) = config.client_watch_limit_kb {
         shared.watches().set_client_limit(usize::try_from(kb.saturating_mul(1024)).unwrap_or(usize::MAX));
     }
@@ -260,15 +271,15 @@ fn open_audit(config: &ServerConfig) -> Result<(AuditLog, Option<std::thread::Jo
 }
 
 /// Creates the throttle for this member's in-flight writes.
-fn request_throttle(config: &ServerConfig) -> RequestThrottle {
+fn request_throttle(config: &ServerConfig) -> WriteThrottle {
     let members = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.members.len());
-    RequestThrottle::new(&config.throttle).shared_among(members)
+    WriteThrottle::new(&config.throttle).shared_among(members)
 }
 
 fn make_replica(
     config: &ServerConfig,
-    member: Option<(MemberSettings, zab::Recovered)>,
-    shared: &Arc<SharedState>,
+    member: Option<(MemberSettings, zab::RecoveredZabState)>,
+    shared: &Arc<SharedReplicaState>,
     now: replica::Timestamp,
 ) -> Result<Replica, ServerError> {
     let settings = replica_config(config);
@@ -278,10 +289,10 @@ fn make_replica(
 }
 
 /// With `reconfigEnabled`, configures Zab to read membership changes from the log and from the recovered tree.
-fn ensemble_settings(mut zab: zab::Config, config: &ServerConfig, shared: &SharedState) -> zab::Config {
+fn ensemble_settings(mut zab: zab::ZabConfig, config: &ServerConfig, shared: &SharedReplicaState) -> zab::ZabConfig {
     if config.reconfig_enabled {
         zab.parse_reconfig = Some(replica::decode_reconfig);
-        zab.next_ensemble = stored_membership(&shared.tree()).filter(|shown| shown.version > zab.ensemble.version);
+        zab.next_ensemble = stored_membership(&shared.tree()).filter(|stored| stored.version > zab.ensemble.version);
     }
     zab
 }
@@ -295,7 +306,7 @@ fn snapshot_trigger(
     snapshotter: &Arc<Snapshotter>,
 ) -> SnapshotTrigger {
     let mut trigger = SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..));
-    if !is_written && trigger.record_sync(replayed, 0, 0) == SnapshotDue::RollAndSnapshot {
+    if !is_written && trigger.record_sync(replayed, 0, 0) == SnapshotAction::RollAndSnapshot {
         snapshotter.start();
     }
     trigger
@@ -313,17 +324,17 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 /// no longer be acknowledged.
 fn start_threads(
     event_loop: EventLoop,
-    event_receiver: Inbox,
-    writer: DiskWriter,
+    event_receiver: LoopEventReceiver,
+    writer: DiskWorker,
     tasks: mpsc::Receiver<Vec<DiskTask>>,
-    events: &Mailbox,
+    events: &LoopEventSender,
     failed: &CancellationToken,
 ) -> Result<Vec<std::thread::JoinHandle<()>>, ServerError> {
     let (disk_failed, events) = (failed.clone(), events.clone());
     let disk_thread = spawn("menagerie-disk", move || {
         let _failed = disk_failed.drop_guard();
         if let Err(error) = writer.run(&tasks, &events) {
-            tracing::error!(%error, "the disk cannot be written; the server stops");
+            tracing::error!(%error, "disk operation failed; stopping the server");
         }
     })?;
     let replica_ended = failed.clone();

@@ -7,7 +7,7 @@ use crate::wire::Zxid;
 
 /// A member's persistent Zab epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Epochs {
+pub struct StoredEpochs {
     /// The highest epoch that the member has accepted from a leader.
     pub accepted: u32,
     /// The epoch of the last leader that the member finished syncing with. `None` if the member may have lost its data
@@ -42,13 +42,13 @@ pub fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> Result<
 ///
 /// # Errors
 /// Returns [`Error::EpochMismatch`] if the files contradict each other or the log, [`Error::Corrupt`] or [`Error::Io`].
-pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Result<Epochs, Error> {
+pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Result<StoredEpochs, Error> {
     let logged = last_logged.epoch();
     let (accepted_file, current_file) = (EpochFile::accepted(snap_dir), EpochFile::current(snap_dir));
     let (stored_accepted, stored_current) = (accepted_file.read(disk)?, current_file.read(disk)?);
     let accepted = stored_accepted.unwrap_or(logged);
     if current_file.is_marked_no_history(disk)? {
-        return Ok(Epochs { accepted, current: None });
+        return Ok(StoredEpochs { accepted, current: None });
     }
     let mismatch = |reason| Error::EpochMismatch { dir: snap_dir.to_owned(), reason };
     let current = match stored_current {
@@ -76,7 +76,7 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
     if stored_current != Some(current) {
         current_file.write(disk, current)?;
     }
-    Ok(Epochs { accepted, current: Some(current) })
+    Ok(StoredEpochs { accepted, current: Some(current) })
 }
 
 #[cfg(test)]
@@ -123,12 +123,12 @@ mod tests {
         let (disk, dir) = (disk(&[("acceptedEpoch", "-1"), ("currentEpoch", "5")]), Path::new(DIR));
         set_history_lost(&disk, dir, true).unwrap();
         disk.crash(|_| 0);
-        assert_eq!(read_epochs(&disk, dir, Zxid::ZERO).unwrap(), Epochs { accepted: 0, current: None });
+        assert_eq!(read_epochs(&disk, dir, Zxid::ZERO).unwrap(), StoredEpochs { accepted: 0, current: None });
         EpochFile::accepted(dir).write(&disk, 7).unwrap();
         // The leader's snapshot has arrived, but the transactions after it have not.
-        assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), Epochs { accepted: 7, current: None });
+        assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), StoredEpochs { accepted: 7, current: None });
         EpochFile::current(dir).write(&disk, 7).unwrap();
-        assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), Epochs { accepted: 7, current: Some(7) });
+        assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), StoredEpochs { accepted: 7, current: Some(7) });
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
         let disk = disk(&[("acceptedEpoch", "-1"), ("currentEpoch", "-1")]);
         set_history_lost(&disk, Path::new(DIR), false).unwrap();
         let epochs = read_epochs(&disk, Path::new(DIR), Zxid::ZERO).unwrap();
-        assert_eq!(epochs, Epochs { accepted: 0, current: Some(0) });
+        assert_eq!(epochs, StoredEpochs { accepted: 0, current: Some(0) });
     }
 
     /// The member crashed after logging a new leader's transactions but before writing that leader's epoch.

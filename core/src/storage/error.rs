@@ -62,7 +62,10 @@ pub enum Error {
         reason: &'static str,
     },
     /// Another server has locked the directory.
-    #[error("{} is in use by another server; stop that one first, or give this one a dataDir of its own", dir.display())]
+    #[error(
+        "{} is in use by another server; stop that one first, or give this one a dataDir of its own",
+        dir.display()
+    )]
     InUse {
         /// The locked directory.
         dir: PathBuf,

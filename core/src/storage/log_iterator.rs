@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::log_files;
-use super::log_reader::{LogEnd, LogEntry, LogReader};
+use super::log_reader::{LogEnd, LogFileEntry, LogReader};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -66,7 +66,7 @@ impl LogIterator {
     /// # Errors
     /// Returns [`Error::Corrupt`] if a file is corrupt, or if it has a torn tail whose transactions are missing from
     /// the next file. Returns [`Error::Io`] if a file cannot be read.
-    pub fn next_entry(&mut self) -> Result<Option<LogEntry>, Error> {
+    pub fn next_entry(&mut self) -> Result<Option<LogFileEntry>, Error> {
         loop {
             let Some(reader) = &mut self.current else {
                 let Some(path) = self.files.pop_front() else {
@@ -113,7 +113,7 @@ impl LogIterator {
         }
     }
 
-    fn check_order(&mut self, entry: &LogEntry) -> Result<(), Error> {
+    fn check_order(&mut self, entry: &LogFileEntry) -> Result<(), Error> {
         if self.last == Zxid::ZERO {
             // This is the first entry read, so a gap can only be detected relative to `from`.
             if self.from > Zxid::ZERO && entry.zxid > self.from && entry.zxid.epoch() == self.from.epoch() {
@@ -149,7 +149,7 @@ impl LogIterator {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::storage::{LogOptions, MemDisk, TxnLog};
+    use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
     use crate::wire::jute::Encode;
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
@@ -158,7 +158,7 @@ mod tests {
     fn gaps_before_the_start_zxid_are_not_reported() {
         let (disk, dir) = (Arc::new(MemDisk::new()) as Arc<dyn Disk>, Path::new("/log"));
         disk.create_dir_all(dir).unwrap();
-        let mut log = TxnLog::open(Arc::clone(&disk), dir, LogOptions::default());
+        let mut log = TxnLog::open(Arc::clone(&disk), dir, TxnLogOptions::default());
         for zxid in [1, 2, 9, 10].map(Zxid) {
             let txn = Txn::Delete { path: "/a".to_owned() };
             let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };

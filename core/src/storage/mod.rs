@@ -8,11 +8,11 @@
 //!  dataLogDir/version-2/log.<zxid>       written by TxnLog, read by LogReader and LogIterator
 //!  dataDir/version-2/snapshot.<zxid>     written by snapshot::write, read by snapshot::read
 //!  dataDir/version-2/currentEpoch …      written by EpochFile, read by read_epochs
-//!  dataDir/version-2/install.<zxid>      a snapshot from the leader that Store::install is installing
+//!  dataDir/version-2/install.<zxid>      a snapshot from the leader that DurableStore::install is installing
 //! ```
 //!
 //! An ensemble member also truncates its log, installs snapshots and updates its epochs. It does so through a
-//! [`Store`], which performs the writes in call order.
+//! [`DurableStore`], which performs the writes in call order.
 //!
 //! Durability guarantee: once [`TxnLog::sync`] has returned, [`recover`] finds all transactions appended before the
 //! call, even after a crash. Unsynced transactions may or may not be found. Recovery never yields a transaction that
@@ -50,20 +50,20 @@ pub use backup_restore::{commit_restore, finish_restore};
 pub use base_snapshot::{BaseSnapshot, base_snapshot, oldest_snapshot};
 pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock};
 pub use epoch_files::EpochFile;
-pub use epochs::{Epochs, read_epochs, set_history_lost};
+pub use epochs::{StoredEpochs, read_epochs, set_history_lost};
 pub use error::Error;
 pub use file_names::{SnapshotFile, log_files, snapshot_files};
 pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
-pub use log_reader::{LogEnd, LogEntry, LogReader};
-pub use recent::{LogRange, RecentEntries, log_range, recent_entries};
-pub use recovery::{Recovered, recover, recover_from_snapshot, state_at};
+pub use log_reader::{LogEnd, LogFileEntry, LogReader};
+pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
+pub use recovery::{RecoveredData, recover, recover_from_snapshot, state_at};
 pub use report::{DigestReport, RecoveryReport, SnapshotReport};
 pub use retention::{has_autopurge_marker, purge, write_autopurge_marker};
-pub use store::{Store, StoreOptions};
-pub use trigger::{SnapshotDue, SnapshotPolicy, SnapshotTrigger};
-pub use txn_log::{LogOptions, TxnLog};
+pub use store::{DurableStore, StoreOptions};
+pub use trigger::{SnapshotAction, SnapshotPolicy, SnapshotTrigger};
+pub use txn_log::{TxnLog, TxnLogOptions};
 
 /// Default maximum size in bytes of a string, buffer or log entry in a file.
 ///

@@ -12,7 +12,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 /// The result of scanning the rest of a log file for a valid record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ScanResult {
+pub(super) enum RecordScanResult {
     /// The rest of the file is empty or all zeros.
     Zeros,
     /// The rest of the file contains data, but no valid record.
@@ -29,8 +29,8 @@ pub(super) fn find_next_record(
     from: u64,
     last: Zxid,
     max_entry: usize,
-) -> Result<ScanResult, Error> {
-    let mut window = ScanWindow {
+) -> Result<RecordScanResult, Error> {
+    let mut window = RecordScanWindow {
         input: disk.read_from(path, from).map_err(Error::io("open", path))?,
         bytes: Vec::new(),
         start: from,
@@ -41,7 +41,7 @@ pub(super) fn find_next_record(
     loop {
         window.fill().map_err(Error::io("read", path))?;
         if window.bytes.is_empty() {
-            return Ok(if only_zeros { ScanResult::Zeros } else { ScanResult::Garbage });
+            return Ok(if only_zeros { RecordScanResult::Zeros } else { RecordScanResult::Garbage });
         }
         // Fast path: most of the scanned range is preallocated zeros.
         if is_zeros(&window.bytes) {
@@ -54,14 +54,14 @@ pub(super) fn find_next_record(
             if window.at_end { window.bytes.len() } else { window.bytes.len() - window.max_record_bytes + 1 };
         for start in 0..last_start {
             if is_record(&window.bytes[start..], last, max_entry) {
-                return Ok(ScanResult::RecordAt(window.start + start as u64));
+                return Ok(RecordScanResult::RecordAt(window.start + start as u64));
             }
         }
         window.discard(last_start);
     }
 }
 
-struct ScanWindow {
+struct RecordScanWindow {
     input: Box<dyn Read + Send>,
     bytes: Vec<u8>,
     /// File offset of the first byte in `bytes`.
@@ -71,7 +71,7 @@ struct ScanWindow {
     max_record_bytes: usize,
 }
 
-impl ScanWindow {
+impl RecordScanWindow {
     /// Fills the window with twice the maximum record size. Stops early after reading only zeros, because a hole
     /// usually follows.
     fn fill(&mut self) -> io::Result<()> {
@@ -170,8 +170,8 @@ mod tests {
             file.write_all_at(&record, at).unwrap();
             file.set_len(200 << 20).unwrap();
             let found = find_next_record(&RealDisk, &path, 1, Zxid(8), 4096).unwrap();
-            assert_eq!(found, ScanResult::RecordAt(at));
-            assert_eq!(find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(), ScanResult::Garbage);
+            assert_eq!(found, RecordScanResult::RecordAt(at));
+            assert_eq!(find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(), RecordScanResult::Garbage);
         }
     }
 }

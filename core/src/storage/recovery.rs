@@ -16,7 +16,7 @@ use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{DigestReport, RecoveryReport, SnapshotReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
 use super::{Disk, Error, RecoverOptions, SnapshotFile, install};
-use crate::state::tree::{Change, DataTree, Outcome};
+use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::wire::Zxid;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest, TxnRecord};
 
@@ -25,7 +25,7 @@ const MAX_SNAPSHOTS_TRIED: usize = 100;
 
 /// The state that a server recovered from disk.
 #[derive(Debug)]
-pub struct Recovered {
+pub struct RecoveredData {
     /// The data tree.
     pub tree: DataTree,
     /// Session timeouts in milliseconds, keyed by session id.
@@ -49,20 +49,21 @@ pub fn recover(
     snap_dir: &Path,
     log_dir: &Path,
     options: &RecoverOptions,
-) -> Result<Recovered, Error> {
+) -> Result<RecoveredData, Error> {
     check_file_locations(disk.as_ref(), snap_dir, log_dir)?;
     install::finish(disk.as_ref(), snap_dir, log_dir)?;
     remove_temporary_files(disk.as_ref(), snap_dir)?;
     load(disk, snap_dir, log_dir, options)
 }
 
-/// Like [`recover`], but leaves temporary files alone. For directories that were recovered earlier and may be in use.
+/// Like [`recover`], for directories that were recovered earlier and may be in use. Does not check for misplaced files,
+/// complete a snapshot installation or delete temporary files.
 pub(super) fn load(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
     options: &RecoverOptions,
-) -> Result<Recovered, Error> {
+) -> Result<RecoveredData, Error> {
     let mut report = RecoveryReport::default();
     let has_logs = !log_files(disk.as_ref(), log_dir)?.is_empty();
     let image = match load_snapshot(disk.as_ref(), snap_dir, options, &mut report)? {
@@ -94,7 +95,7 @@ pub fn recover_from_snapshot(
     file: &SnapshotFile,
     log_dir: Option<&Path>,
     options: &RecoverOptions,
-) -> Result<Recovered, Error> {
+) -> Result<RecoveredData, Error> {
     let image = try_snapshot(disk.as_ref(), file, options)?;
     let mut report = RecoveryReport { snapshot: Some(snapshot_report(file, &image)), ..RecoveryReport::default() };
     let Some(log_dir) = log_dir else {
@@ -193,7 +194,7 @@ fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         if name.starts_with(TEMPORARY_PREFIX) {
             let path = dir.join(name);
             match disk.remove(&path) {
-                // A writer that was still running has renamed the file in the meantime.
+                // The temporary file is already gone if a writer that was still running has renamed it.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 removed => removed.map_err(Error::io("remove", &path))?,
             }
@@ -260,7 +261,7 @@ struct LogReplay {
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
     txns: u64,
-    changes: Vec<Change>,
+    changes: Vec<TreeChange>,
     /// The snapshot's digest, kept until the replay reaches its zxid.
     expected: Option<SnapshotDigest>,
     /// Whether the tree is known to equal a state that a server really had.
@@ -303,10 +304,10 @@ impl LogReplay {
     fn apply(&mut self, record: &TxnRecord) {
         self.changes.clear();
         match self.tree.apply(&record.header, &record.txn, &mut self.changes) {
-            Outcome::SessionCreated { timeout_ms } => {
+            TxnOutcome::SessionCreated { timeout_ms } => {
                 self.sessions.insert(record.header.client_id, timeout_ms);
             }
-            Outcome::SessionClosed => {
+            TxnOutcome::SessionClosed => {
                 self.sessions.remove(&record.header.client_id);
             }
             _ => {}
@@ -318,7 +319,7 @@ impl LogReplay {
         }
     }
 
-    fn finish(mut self, mut report: RecoveryReport) -> Recovered {
+    fn finish(mut self, mut report: RecoveryReport) -> RecoveredData {
         if !self.is_exact {
             self.tree.clear_digest_log();
         }
@@ -327,14 +328,14 @@ impl LogReplay {
         report.sessions = self.sessions.len();
         report.last_zxid = self.tree.last_zxid();
         report.digests = self.digests();
-        Recovered { last_zxid: self.tree.last_zxid(), tree: self.tree, sessions: self.sessions, report }
+        RecoveredData { last_zxid: self.tree.last_zxid(), tree: self.tree, sessions: self.sessions, report }
     }
 
     /// Returns the digest comparison results, including an unresolved mismatch with the snapshot's digest.
     fn digests(&self) -> DigestReport {
         let mut digests = self.digests;
-        if let Some((since, differed)) = self.pending_mismatch {
-            digests.mismatched += differed;
+        if let Some((since, mismatches)) = self.pending_mismatch {
+            digests.mismatched += mismatches;
             digests.first_mismatch = Some(since);
         }
         digests
@@ -371,8 +372,8 @@ impl LogReplay {
         } else if is_equal {
             // The digests match again, so the earlier mismatch came from the fuzzy snapshot.
             self.pending_mismatch = None;
-        } else if let Some((_, differed)) = &mut self.pending_mismatch {
-            *differed += 1;
+        } else if let Some((_, mismatches)) = &mut self.pending_mismatch {
+            *mismatches += 1;
         }
         // After the first matching digest, all later digests must match too.
         if is_equal && !self.is_exact {

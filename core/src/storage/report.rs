@@ -78,7 +78,7 @@ impl RecoveryReport {
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_fresh() {
-            write!(f, "nothing to restore: the tree is new")?;
+            write!(f, "no data found on disk; the tree is empty")?;
         } else {
             self.write_summary(f)?;
         }
@@ -101,7 +101,7 @@ impl fmt::Display for RecoveryReport {
         if let Some(first) = self.digests.first_mismatch {
             write!(
                 f,
-                "\n  warning: {} of {} digests differ, first at {first}",
+                "\n  warning: tree digest mismatch after {} of {} checked transactions, first at {first}",
                 self.digests.mismatched,
                 self.digests.mismatched + self.digests.matched
             )?;

@@ -39,7 +39,8 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
 }
 
 const AUTOPURGE_FILE: &str = "autopurge";
-const AUTOPURGE_FILE_TEXT: &str = "While this file exists, Menagerie purges old snapshots and logs. autopurge.purgeInterval in zoo.cfg overrides it.\n";
+const AUTOPURGE_FILE_TEXT: &str = "While this file exists, Menagerie purges old snapshots and logs. \
+    autopurge.purgeInterval in zoo.cfg overrides it.\n";
 
 /// Returns whether `data_dir` contains the `autopurge` marker file.
 ///

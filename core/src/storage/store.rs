@@ -2,33 +2,34 @@
 //! installation. It runs on the disk thread.
 //!
 //! Code that writes or deletes snapshots concurrently (periodic snapshots and purging) must share a lock with the
-//! callers of [`Store::truncate`], [`Store::install`] and [`Store::reload`]. Otherwise a snapshot renamed into place
-//! during one of these calls could bring back state that was just removed.
+//! callers of [`DurableStore::truncate`], [`DurableStore::install`] and [`DurableStore::reload`]. Otherwise a snapshot
+//! renamed into place during one of these calls could bring back state that was just removed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay, delete_snapshots};
 use super::install::{self, ReceivedSnapshot};
-use super::{Disk, EpochFile, Error, LogOptions, RecoverOptions, Recovered, TxnLog, recovery};
+use super::{Disk, EpochFile, Error, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, recovery};
 use crate::wire::Zxid;
 
-/// Options for a [`Store`].
+/// Options for a [`DurableStore`].
 #[derive(Debug, Clone, Default)]
 pub struct StoreOptions {
     /// Options for writing the transaction log.
-    pub log: LogOptions,
+    pub log: TxnLogOptions,
     /// Options for reading snapshots and logs.
     pub recover: RecoverOptions,
 }
 
 /// The persistent state of one ensemble member: its transaction log, snapshots and epoch files.
 ///
-/// Unless documented otherwise, every write method except [`Store::append`] first makes all appended transactions
-/// durable, and any failure stops the store permanently. All later calls then fail with [`Error::Stopped`], because
-/// only a new [`recover`](super::recover) can determine the state of the files after a failed write.
+/// Unless documented otherwise, every write method except [`DurableStore::append`] first makes all appended
+/// transactions durable, and any failure stops the store permanently. All later calls then fail with
+/// [`Error::Stopped`], because only a new [`recover`](super::recover) can determine the state of the files after a
+/// failed write.
 #[derive(Debug)]
-pub struct Store {
+pub struct DurableStore {
     disk: Arc<dyn Disk>,
     snap_dir: PathBuf,
     log_dir: PathBuf,
@@ -37,17 +38,17 @@ pub struct Store {
     stopped: bool,
 }
 
-impl Store {
+impl DurableStore {
     /// Creates a store for `snap_dir` and `log_dir`, which may be the same directory. Performs no I/O.
     ///
-    /// The directories must exist and must have been recovered, so that an interrupted [`Store::install`] has been
-    /// completed.
-    pub fn open(disk: Arc<dyn Disk>, snap_dir: PathBuf, log_dir: PathBuf, options: StoreOptions) -> Store {
+    /// The directories must exist and must have been recovered, so that an interrupted [`DurableStore::install`] has
+    /// been completed.
+    pub fn open(disk: Arc<dyn Disk>, snap_dir: PathBuf, log_dir: PathBuf, options: StoreOptions) -> DurableStore {
         let log = TxnLog::open(Arc::clone(&disk), log_dir.clone(), options.log.clone());
-        Store { disk, snap_dir, log_dir, options, log, stopped: false }
+        DurableStore { disk, snap_dir, log_dir, options, log, stopped: false }
     }
 
-    /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`Store::sync`].
+    /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`DurableStore::sync`].
     ///
     /// # Errors
     /// Same as [`TxnLog::append`].
@@ -146,7 +147,7 @@ impl Store {
     ///
     /// # Errors
     /// Same as [`recover`](super::recover).
-    pub fn reload(&mut self) -> Result<Recovered, Error> {
+    pub fn reload(&mut self) -> Result<RecoveredData, Error> {
         self.run_or_stop(|store| {
             store.log.sync()?;
             recovery::load(&store.disk, &store.snap_dir, &store.log_dir, &store.options.recover)

@@ -41,7 +41,7 @@ pub(super) trait ChecksumSource {
 }
 
 /// A source that never reads ahead. Used when other data follows the snapshot on the same stream.
-pub(super) struct ExactSource<R> {
+pub(super) struct UnbufferedSource<R> {
     reader: R,
     adler: Adler32,
 }
@@ -63,13 +63,13 @@ pub(super) struct StreamDecoder<S> {
     max_length: usize,
 }
 
-impl<R: Read> ExactSource<R> {
+impl<R: Read> UnbufferedSource<R> {
     pub(super) fn new(reader: R) -> Self {
-        ExactSource { reader, adler: Adler32::new() }
+        UnbufferedSource { reader, adler: Adler32::new() }
     }
 }
 
-impl<R: Read> ChecksumSource for ExactSource<R> {
+impl<R: Read> ChecksumSource for UnbufferedSource<R> {
     fn take(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         self.reader.read_exact(bytes)?;
         self.adler.write(bytes);
@@ -307,11 +307,11 @@ mod tests {
         (number, has_data, data, after, checksum, input.source.rest(100).unwrap())
     }
 
-    /// On some file systems a signal can interrupt a read.
+    /// A read that fails with `ErrorKind::Interrupted` is retried. On some file systems a signal can interrupt a read.
     #[test]
     fn interrupted_read_is_retried() {
-        struct Interrupted(bool);
-        impl Read for Interrupted {
+        struct InterruptingReader(bool);
+        impl Read for InterruptingReader {
             fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
                 self.0 = !self.0;
                 if self.0 {
@@ -321,19 +321,20 @@ mod tests {
                 Ok(3)
             }
         }
-        let mut input = StreamDecoder::new(BufferedSource::new(BufReader::with_capacity(3, Interrupted(false))), 100);
+        let mut input =
+            StreamDecoder::new(BufferedSource::new(BufReader::with_capacity(3, InterruptingReader(false))), 100);
         assert_eq!((input.int().unwrap(), input.int().unwrap()), (0x0000_0700, 0x0007_0000));
     }
 
     /// Tries every buffer size, so that each value crosses a buffer boundary at least once.
     #[test]
-    fn buffered_source_matches_exact_source() {
+    fn buffered_source_matches_unbuffered_source() {
         let mut bytes = 7_i32.to_be_bytes().to_vec();
         bytes.extend(20_i32.to_be_bytes());
         bytes.extend(1..=20);
         bytes.extend((-2_i64).to_be_bytes());
         bytes.extend(b"the rest");
-        let expected = read(&mut StreamDecoder::new(ExactSource::new(&bytes[..]), 100));
+        let expected = read(&mut StreamDecoder::new(UnbufferedSource::new(&bytes[..]), 100));
         assert_eq!((expected.0, expected.2.len(), expected.3, &expected.5[..]), (7, 20, -2, &b"the rest"[..]));
         for capacity in 1..=bytes.len() {
             let mut input =

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 
 use super::Zxid;
-use super::jute::{Decode, DecodeError, Encode, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteReader};
 
 /// An identity, as used in ACL entries: an authentication scheme and an id within that scheme.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -65,7 +65,8 @@ records! {
         pub cversion: i32,
         /// Number of changes to the znode's ACL.
         pub aversion: i32,
-        /// Id of the owning session, 0 for a persistent znode, or a container or TTL marker (see `Ttl`).
+        /// Id of the owning session, 0 for a persistent znode, or a container or TTL marker (see
+        /// `EphemeralOwnerCodec`).
         pub ephemeral_owner: i64,
         /// Zxid of the transaction that last created or deleted a child.
         pub pzxid: Zxid,
@@ -141,7 +142,7 @@ impl Encode for Perms {
 }
 
 impl Decode for Perms {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.int().map(Perms)
     }
 }
@@ -155,7 +156,7 @@ impl Encode for Id {
 
 /// Decodes a null scheme or id as an empty string, because some clients encode every empty string as null.
 impl Decode for Id {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         Ok(Id::new(reader.str()?.unwrap_or_default(), reader.str()?.unwrap_or_default()))
     }
 }
@@ -216,23 +217,23 @@ impl std::fmt::Display for Acl {
 
 /// Constants and functions that encode container and TTL znodes in the persisted `ephemeralOwner` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ttl;
+pub struct EphemeralOwnerCodec;
 
-impl Ttl {
+impl EphemeralOwnerCodec {
     /// The persisted `ephemeralOwner` of a container znode.
     pub const CONTAINER_OWNER: i64 = i64::MIN;
     /// The maximum time to live in milliseconds (2^40 - 1).
-    pub const MAX_MS: i64 = 0xff_ffff_ffff;
+    pub const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
     const TTL_MARKER: i64 = 0xff00_0000_0000_0000_u64 as i64;
 
     /// Returns the persisted `ephemeralOwner` of a znode with a time to live of `ttl_ms` milliseconds.
-    pub const fn owner(ttl_ms: i64) -> i64 {
-        Self::TTL_MARKER | (ttl_ms & Self::MAX_MS)
+    pub const fn encode_ttl(ttl_ms: i64) -> i64 {
+        Self::TTL_MARKER | (ttl_ms & Self::MAX_TTL_MS)
     }
 
     /// Returns the time to live in milliseconds encoded in a persisted `ephemeralOwner`, or `None` if it is not a TTL
     /// marker.
-    pub const fn from_owner(owner: i64) -> Option<i64> {
-        if (owner as u64) >> 56 == 0xff { Some(owner & Self::MAX_MS) } else { None }
+    pub const fn decode_ttl(owner: i64) -> Option<i64> {
+        if (owner as u64) >> 56 == 0xff { Some(owner & Self::MAX_TTL_MS) } else { None }
     }
 }

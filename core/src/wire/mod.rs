@@ -38,7 +38,7 @@ pub mod txn;
 pub use create_mode::CreateMode;
 #[doc(hidden)]
 pub use data::StatPersisted;
-pub use data::{Acl, Id, Perms, Stat, Ttl};
+pub use data::{Acl, EphemeralOwnerCodec, Id, Perms, Stat};
 #[cfg(feature = "digest")]
 pub use digest::digest_id;
 pub use error_code::ErrorCode;
@@ -49,5 +49,5 @@ pub use proto::ClientInfo;
 pub use secret::Secret;
 pub use watch_event::AddWatchMode;
 #[doc(hidden)]
-pub use watch_event::{EventKind, KeeperState, WatcherKind};
+pub use watch_event::{KeeperState, WatchEventType, WatcherKind};
 pub use zxid::Zxid;

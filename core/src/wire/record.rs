@@ -14,7 +14,7 @@ macro_rules! records {
         }
 
         impl $crate::wire::jute::Decode for $name {
-            fn decode(reader: &mut $crate::wire::jute::Reader<'_>) -> Result<Self, $crate::wire::jute::DecodeError> {
+            fn decode(reader: &mut $crate::wire::jute::JuteReader<'_>) -> Result<Self, $crate::wire::jute::DecodeError> {
                 Ok($name { $($field: $crate::wire::jute::Decode::decode(reader)?,)* })
             }
         }

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 
-use super::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 
 /// A password, token or other credential. Its `Debug` output reveals neither the bytes nor their length.
 ///
@@ -45,7 +45,7 @@ impl Encode for Option<Secret> {
 }
 
 impl Decode for Option<Secret> {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         Ok(reader.buffer()?.map(Secret))
     }
 }

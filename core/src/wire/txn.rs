@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use super::{Acl, OpCode, Zxid, frame};
 
 records! {
@@ -180,7 +180,7 @@ impl Txn {
     /// # Errors
     /// Returns [`DecodeError::BadValue`] if `kind` is not a transaction type, or another error if the record is
     /// malformed.
-    pub fn decode(kind: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    pub fn decode(kind: i32, reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         match OpCode::from_i32(kind) {
             Some(OpCode::Multi) => decode_multi(reader),
             Some(OpCode::CreateSession) => Ok(Txn::CreateSession { timeout_ms: reader.int()? }),
@@ -201,7 +201,7 @@ impl Txn {
 
 /// Returns whether a `closeSession` record has no path list, so that the remaining input is empty or only a digest. A
 /// 12-byte digest could also be decoded as two empty paths, but no session owns an empty path.
-fn ends_without_paths(reader: &Reader<'_>) -> Result<bool, DecodeError> {
+fn ends_without_paths(reader: &JuteReader<'_>) -> Result<bool, DecodeError> {
     const DIGEST_BYTES: usize = 12;
     Ok(match reader.remaining() {
         0 => true,
@@ -211,7 +211,7 @@ fn ends_without_paths(reader: &Reader<'_>) -> Result<bool, DecodeError> {
 }
 
 /// Decodes the transaction types that can also appear inside a multi.
-fn decode_nested(kind: i32, reader: &mut Reader<'_>) -> Result<Txn, DecodeError> {
+fn decode_nested(kind: i32, reader: &mut JuteReader<'_>) -> Result<Txn, DecodeError> {
     Ok(match OpCode::from_i32(kind) {
         Some(OpCode::Create) => Txn::Create(false, decode_create(reader, true)?),
         Some(OpCode::Create2) => Txn::Create(true, decode_create(reader, true)?),
@@ -233,7 +233,7 @@ fn decode_nested(kind: i32, reader: &mut Reader<'_>) -> Result<Txn, DecodeError>
     })
 }
 
-fn decode_create(reader: &mut Reader<'_>, has_ephemeral: bool) -> Result<CreateTxn, DecodeError> {
+fn decode_create(reader: &mut JuteReader<'_>, has_ephemeral: bool) -> Result<CreateTxn, DecodeError> {
     let path = reader.string()?;
     let data = reader.buffer()?;
     let acl = Vec::decode(reader)?;
@@ -243,11 +243,11 @@ fn decode_create(reader: &mut Reader<'_>, has_ephemeral: bool) -> Result<CreateT
     Ok(CreateTxn { path, data, acl, ephemeral, parent_cversion })
 }
 
-fn decode_multi(reader: &mut Reader<'_>) -> Result<Txn, DecodeError> {
+fn decode_multi(reader: &mut JuteReader<'_>) -> Result<Txn, DecodeError> {
     let txns = reader.vector(|reader| {
         let kind = reader.int()?;
         let record = reader.buffer()?.unwrap_or_default();
-        decode_nested(kind, &mut Reader::new(&record))
+        decode_nested(kind, &mut JuteReader::new(&record))
     })?;
     Ok(Txn::Multi(txns))
 }
@@ -300,8 +300,8 @@ fn encode_create(create: &CreateTxn, out: &mut BytesMut) {
     out.put_vector(&create.acl);
 }
 
-/// Encodes a multi. Like ZooKeeper 3.8.0, writes a nested `create2` as `create`, which has the same record, so that
-/// this version can read the log.
+/// Encodes a multi. A nested `create2` is written as `create`, which has the same record, because ZooKeeper 3.8.0
+/// cannot read a `create2` inside a multi.
 fn encode_multi(txns: &[Txn], out: &mut BytesMut) {
     out.put_int(txns.len() as i32);
     for txn in txns {
@@ -333,7 +333,7 @@ impl Encode for TxnRecord {
 }
 
 impl Decode for TxnRecord {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let header = TxnHeader::decode(reader)?;
         let txn = Txn::decode(header.kind, reader)?;
         let digest = if reader.remaining() == 0 { None } else { Some(TxnDigest::decode(reader)?) };
@@ -376,7 +376,7 @@ mod tests {
     #[test]
     fn a_failed_multi_is_a_list_of_errors() {
         let bytes = hex("00000003 ffffffff 0000000400000000 ffffffff 00000004ffffff99 ffffffff 00000004fffffffe");
-        let txn = Txn::decode(OpCode::Multi.code(), &mut Reader::new(&bytes)).unwrap();
+        let txn = Txn::decode(OpCode::Multi.code(), &mut JuteReader::new(&bytes)).unwrap();
         assert_eq!(txn, Txn::Multi(vec![Txn::Error { err: 0 }, Txn::Error { err: -103 }, Txn::Error { err: -2 }]));
         assert_eq!(txn.to_bytes(), bytes);
     }
@@ -386,14 +386,14 @@ mod tests {
     fn a_create2_inside_a_multi_is_written_as_a_create() {
         let create = CreateTxn { path: "/a".into(), ..CreateTxn::default() };
         let written = Txn::Multi(vec![Txn::Create(true, create.clone())]).to_bytes();
-        let read = Txn::decode(OpCode::Multi.code(), &mut Reader::new(&written)).unwrap();
+        let read = Txn::decode(OpCode::Multi.code(), &mut JuteReader::new(&written)).unwrap();
         assert_eq!(read, Txn::Multi(vec![Txn::Create(false, create)]));
     }
 
     #[test]
     fn close_session_from_before_3_6_has_no_paths() {
         let nothing = Bytes::new();
-        let txn = Txn::decode(OpCode::CloseSession.code(), &mut Reader::new(&nothing)).unwrap();
+        let txn = Txn::decode(OpCode::CloseSession.code(), &mut JuteReader::new(&nothing)).unwrap();
         assert_eq!(txn, Txn::CloseSession { paths: None });
     }
 
@@ -415,6 +415,6 @@ mod tests {
     #[test]
     fn nested_multi_is_rejected() {
         let bytes = hex("00000001 0000000e 00000004 00000000");
-        assert!(Txn::decode(OpCode::Multi.code(), &mut Reader::new(&bytes)).is_err());
+        assert!(Txn::decode(OpCode::Multi.code(), &mut JuteReader::new(&bytes)).is_err());
     }
 }

@@ -3,7 +3,7 @@
 /// The type of a watch event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum EventKind {
+pub enum WatchEventType {
     /// No znode changed; the event reports a change of the connection state.
     None,
     /// The znode was created.
@@ -22,32 +22,32 @@ pub enum EventKind {
     PersistentWatchRemoved,
 }
 
-impl EventKind {
+impl WatchEventType {
     /// Returns the event type's number on the wire.
     pub const fn code(self) -> i32 {
         match self {
-            EventKind::None => -1,
-            EventKind::NodeCreated => 1,
-            EventKind::NodeDeleted => 2,
-            EventKind::NodeDataChanged => 3,
-            EventKind::NodeChildrenChanged => 4,
-            EventKind::DataWatchRemoved => 5,
-            EventKind::ChildWatchRemoved => 6,
-            EventKind::PersistentWatchRemoved => 7,
+            WatchEventType::None => -1,
+            WatchEventType::NodeCreated => 1,
+            WatchEventType::NodeDeleted => 2,
+            WatchEventType::NodeDataChanged => 3,
+            WatchEventType::NodeChildrenChanged => 4,
+            WatchEventType::DataWatchRemoved => 5,
+            WatchEventType::ChildWatchRemoved => 6,
+            WatchEventType::PersistentWatchRemoved => 7,
         }
     }
 
     /// Converts a number to an event type. Returns `None` if the number is unknown.
     pub const fn from_i32(code: i32) -> Option<Self> {
         Some(match code {
-            -1 => EventKind::None,
-            1 => EventKind::NodeCreated,
-            2 => EventKind::NodeDeleted,
-            3 => EventKind::NodeDataChanged,
-            4 => EventKind::NodeChildrenChanged,
-            5 => EventKind::DataWatchRemoved,
-            6 => EventKind::ChildWatchRemoved,
-            7 => EventKind::PersistentWatchRemoved,
+            -1 => WatchEventType::None,
+            1 => WatchEventType::NodeCreated,
+            2 => WatchEventType::NodeDeleted,
+            3 => WatchEventType::NodeDataChanged,
+            4 => WatchEventType::NodeChildrenChanged,
+            5 => WatchEventType::DataWatchRemoved,
+            6 => WatchEventType::ChildWatchRemoved,
+            7 => WatchEventType::PersistentWatchRemoved,
             _ => return None,
         })
     }

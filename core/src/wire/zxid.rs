@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use super::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 
 /// A transaction id, with the epoch in the high 32 bits and a counter in the low 32 bits.
 ///
@@ -56,7 +56,7 @@ impl Encode for Zxid {
 }
 
 impl Decode for Zxid {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.long().map(Zxid)
     }
 }

@@ -4,24 +4,24 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::quorum::Quorums;
+use super::quorum::RequiredQuorums;
 use super::{ServerId, WriteSeq};
 use crate::wire::Zxid;
 
 /// An uncommitted proposal.
 #[derive(Debug)]
-struct Proposal {
+struct OutstandingProposal {
     zxid: Zxid,
     /// The quorums that must acknowledge this proposal: from the configuration at proposal time, until a
     /// reconfiguration replaces them.
-    quorums: Arc<Quorums>,
+    quorums: Arc<RequiredQuorums>,
 }
 
 /// A leader's outstanding proposals and the highest zxid acknowledged by each member.
 #[derive(Debug)]
 pub(super) struct ProposalTracker {
     last_proposed: Zxid,
-    outstanding: VecDeque<Proposal>,
+    outstanding: VecDeque<OutstandingProposal>,
     acked: BTreeMap<ServerId, Zxid>,
     /// Proposals that are not yet durable on the leader's own disk, oldest first.
     unpersisted: VecDeque<(WriteSeq, Zxid)>,
@@ -47,10 +47,10 @@ impl ProposalTracker {
     }
 
     /// Records the next proposal. `seq` identifies its write to the leader's own log.
-    pub(super) fn propose(&mut self, zxid: Zxid, seq: WriteSeq, quorums: Arc<Quorums>) {
+    pub(super) fn propose(&mut self, zxid: Zxid, seq: WriteSeq, quorums: Arc<RequiredQuorums>) {
         debug_assert_eq!(zxid, self.last_proposed.next());
         self.last_proposed = zxid;
-        self.outstanding.push_back(Proposal { zxid, quorums });
+        self.outstanding.push_back(OutstandingProposal { zxid, quorums });
         self.unpersisted.push_back((seq, zxid));
     }
 
@@ -70,7 +70,7 @@ impl ProposalTracker {
     }
 
     /// Makes all outstanding proposals require `quorums`. Called when a new configuration becomes active.
-    pub(super) fn set_quorums(&mut self, quorums: &Arc<Quorums>) {
+    pub(super) fn set_quorums(&mut self, quorums: &Arc<RequiredQuorums>) {
         for proposal in &mut self.outstanding {
             proposal.quorums = quorums.clone();
         }
@@ -95,15 +95,15 @@ impl ProposalTracker {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::quorum::Quorum;
+    use super::super::quorum::QuorumVerifier;
     use super::*;
 
     fn at(counter: u32) -> Zxid {
         Zxid::new(3, counter)
     }
 
-    fn three() -> Arc<Quorums> {
-        Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([1, 2, 3]))))
+    fn three() -> Arc<RequiredQuorums> {
+        Arc::new(RequiredQuorums::single(QuorumVerifier::majority(BTreeSet::from([1, 2, 3]))))
     }
 
     #[test]
@@ -125,7 +125,10 @@ mod tests {
     #[test]
     fn proposals_commit_in_order() {
         let mut tracker = ProposalTracker::new(at(0));
-        let both = Quorums::joint(Quorum::majority(BTreeSet::from([1, 2, 3])), Quorum::majority(BTreeSet::from([4])));
+        let both = RequiredQuorums::joint(
+            QuorumVerifier::majority(BTreeSet::from([1, 2, 3])),
+            QuorumVerifier::majority(BTreeSet::from([4])),
+        );
         tracker.propose(at(1), 1, Arc::new(both));
         tracker.propose(at(2), 2, three());
         for member in [1, 2, 3] {
@@ -139,7 +142,7 @@ mod tests {
     #[test]
     fn single_member_commits_once_durable() {
         let mut tracker = ProposalTracker::new(Zxid(7));
-        tracker.propose(Zxid(8), 1, Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([1])))));
+        tracker.propose(Zxid(8), 1, Arc::new(RequiredQuorums::single(QuorumVerifier::majority(BTreeSet::from([1])))));
         assert_eq!((tracker.persisted(|_| false), tracker.take_committed()), (None, None));
         assert_eq!(tracker.persisted(|seq| seq <= 1), Some(Zxid(8)));
         tracker.ack(1, Zxid(8));

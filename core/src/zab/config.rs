@@ -3,23 +3,23 @@
 use bytes::Bytes;
 
 use super::ServerId;
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 
 /// One member's Zab settings. Most correspond to `zoo.cfg` keys.
 #[derive(Debug, Clone)]
-pub struct Config {
+pub struct ZabConfig {
     /// This member's server id (`myid`).
     pub server_id: ServerId,
     /// The active configuration at startup: members, roles and vote weights. Later configurations are reported by
-    /// [`super::Output::Activated`].
-    pub ensemble: Ensemble,
+    /// [`super::ZabOutput::Activated`].
+    pub ensemble: EnsembleConfig,
     /// The configuration in the recovered state, if newer than `ensemble`: the last logged reconfiguration, committed
     /// or not.
-    pub next_ensemble: Option<Ensemble>,
+    pub next_ensemble: Option<EnsembleConfig>,
     /// Parses the new configuration from a reconfig payload, and returns `None` for any other payload. If unset,
     /// membership never changes, as with `reconfigEnabled=false`. The parsed version is replaced by the transaction's
     /// zxid.
-    pub parse_reconfig: Option<fn(&Bytes) -> Option<Ensemble>>,
+    pub parse_reconfig: Option<fn(&Bytes) -> Option<EnsembleConfig>>,
     /// `tickTime`, in milliseconds.
     pub tick_ms: u64,
     /// `initLimit`: the timeout, in ticks, for each step of establishing a leader.
@@ -29,7 +29,8 @@ pub struct Config {
     /// How long an election waits for a better vote after reaching a quorum, in milliseconds (ZooKeeper's
     /// `finalizeWait`).
     pub finalize_ms: u64,
-    /// The maximum interval between resends of the same vote, in milliseconds. The minimum is [`Config::finalize_ms`].
+    /// The maximum interval between resends of the same vote, in milliseconds. The minimum is
+    /// [`ZabConfig::finalize_ms`].
     pub max_notification_ms: u64,
     /// The number of transactions kept in memory for DIFF syncs (`commitLogCount`).
     pub window_entries: usize,
@@ -39,10 +40,10 @@ pub struct Config {
     pub max_inflight_bytes: usize,
     /// The maximum number of transaction bytes queued for this member's own disk. At the limit, a leader stops
     /// committing even if a quorum has acknowledged, which applies backpressure to writers. A learner pauses reading
-    /// from the leader: see [`super::Output::SetReading`].
+    /// from the leader: see [`super::ZabOutput::SetReading`].
     pub backlog_bytes: usize,
     /// Whether the caller can read the on-disk log for learners that are behind the in-memory window. See
-    /// [`super::Output::ReadHistory`].
+    /// [`super::ZabOutput::ReadHistory`].
     pub reads_history: bool,
     /// `forceSnapshotSync`: sync every learner with a snapshot, even if it is only slightly behind. A learner whose log
     /// is ahead of the snapshot is exempt, because it must keep transactions that it may have acknowledged.
@@ -54,10 +55,10 @@ pub struct Config {
     pub max_diff_syncs: usize,
 }
 
-impl Config {
+impl ZabConfig {
     /// Returns the settings for member `server_id` of `ensemble`, with ZooKeeper's defaults.
-    pub fn new(server_id: ServerId, ensemble: Ensemble) -> Self {
-        Config {
+    pub fn new(server_id: ServerId, ensemble: EnsembleConfig) -> Self {
+        ZabConfig {
             server_id,
             ensemble,
             next_ensemble: None,

@@ -6,34 +6,34 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::epoch::{Epochs, NO_HISTORY};
-use super::members::Members;
-use super::pending_writes::PendingWrites;
+use super::members::MembershipState;
+use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{LogEntry, RecentLog};
-use super::{Config, DiskWrite, LinkId, Output, WriteSeq};
+use super::{DiskWrite, LinkId, WriteSeq, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{Packet, SessionTouch};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{SessionTouch, ZabPacket};
 
 /// The maximum number of session touches buffered between two PINGs.
 const MAX_TOUCHES: usize = 100_000;
 
 #[derive(Debug)]
 pub(super) struct PeerCore {
-    pub(super) config: Config,
-    pub(super) members: Members,
+    pub(super) config: ZabConfig,
+    pub(super) members: MembershipState,
     pub(super) epochs: Epochs,
     pub(super) log: RecentLog,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it.
     pub(super) oldest_snapshot: Zxid,
-    pub(super) outputs: VecDeque<Output>,
-    pub(super) disk: PendingWrites,
+    pub(super) outputs: VecDeque<ZabOutput>,
+    pub(super) disk: PendingDiskWrites,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
 }
 
 impl PeerCore {
-    pub(super) fn new(config: Config, members: Members, epochs: Epochs, log: RecentLog) -> Self {
+    pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: RecentLog) -> Self {
         PeerCore {
             config,
             members,
@@ -41,7 +41,7 @@ impl PeerCore {
             log,
             oldest_snapshot: Zxid::ZERO,
             outputs: VecDeque::new(),
-            disk: PendingWrites::default(),
+            disk: PendingDiskWrites::default(),
             now_ms: 0,
             touches: BTreeMap::new(),
         }
@@ -53,18 +53,18 @@ impl PeerCore {
         if is_established { self.log.delivered() } else { self.log.last() }
     }
 
-    pub(super) fn emit(&mut self, output: Output) {
+    pub(super) fn emit(&mut self, output: ZabOutput) {
         self.outputs.push_back(output);
     }
 
-    pub(super) fn send(&mut self, link: LinkId, packet: Packet) {
-        self.outputs.push_back(Output::Send { link, packet });
+    pub(super) fn send(&mut self, link: LinkId, packet: ZabPacket) {
+        self.outputs.push_back(ZabOutput::Send { link, packet });
     }
 
     fn persist(&mut self, write: DiskWrite) -> WriteSeq {
         let bytes = if let DiskWrite::Append { payload, .. } = &write { payload.len() } else { 0 };
         let seq = self.disk.issue(self.now_ms, bytes);
-        self.outputs.push_back(Output::Persist { seq, write });
+        self.outputs.push_back(ZabOutput::Persist { seq, write });
         seq
     }
 
@@ -98,7 +98,7 @@ impl PeerCore {
     }
 
     /// Replaces the log with a snapshot. `members` is the configuration stored in the snapshot.
-    pub(super) fn install_snapshot(&mut self, link: LinkId, zxid: Zxid, members: Option<Ensemble>) {
+    pub(super) fn install_snapshot(&mut self, link: LinkId, zxid: Zxid, members: Option<EnsembleConfig>) {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);
@@ -107,7 +107,8 @@ impl PeerCore {
 
     /// Commits the log up to `zxid` and emits the transactions that were not yet delivered.
     pub(super) fn commit(&mut self, zxid: Zxid) {
-        self.log.commit(zxid, |LogEntry { zxid, payload }| self.outputs.push_back(Output::Committed { zxid, payload }));
+        self.log
+            .commit(zxid, |LogEntry { zxid, payload }| self.outputs.push_back(ZabOutput::Committed { zxid, payload }));
         self.activate_members(self.log.committed());
     }
 

@@ -37,7 +37,8 @@ pub enum EpochError {
     /// The log ends in an epoch above `acceptedEpoch`. A log that is only ahead of `currentEpoch` is valid, since a
     /// crash during sync leaves that state.
     #[error(
-        "the last transaction {last} is from a later epoch than acceptedEpoch {accepted}; is the file from an older backup?"
+        "the last transaction {last} is from a later epoch than acceptedEpoch {accepted}; is the file from an \
+         older backup?"
     )]
     LogAboveAccepted {
         /// The last transaction on disk.
@@ -101,7 +102,7 @@ impl Epochs {
         self.current
     }
 
-    /// Returns whether `peer_epoch` is within `MAX_EPOCH_JUMP` of `acceptedEpoch` and below the maximum epoch.
+    /// Returns whether `peer_epoch` is at most `MAX_EPOCH_JUMP` above `acceptedEpoch`, and below `MAX_EPOCH`.
     pub(super) fn is_plausible(self, peer_epoch: u32) -> bool {
         peer_epoch < MAX_EPOCH && peer_epoch <= self.accepted.saturating_add(MAX_EPOCH_JUMP)
     }

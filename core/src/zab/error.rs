@@ -5,7 +5,7 @@ use crate::wire::Zxid;
 /// The reason why a member stopped leading or following. None is fatal: the member starts a new election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub(super) enum RoleExit {
+pub(super) enum RoleExitReason {
     /// The leader's quorum port could not be reached.
     #[error("cannot connect to the leader")]
     Unreachable,
@@ -58,7 +58,7 @@ pub(super) enum RoleExit {
     /// The leader sent a zxid that is invalid for its packet or epoch.
     #[error("invalid zxid {0} from the leader")]
     BadZxid(
-        /// The zxid.
+        /// The invalid zxid.
         Zxid,
     ),
     /// A proposal does not directly follow the previous one.
@@ -72,7 +72,7 @@ pub(super) enum RoleExit {
     /// A COMMIT names a zxid other than the next uncommitted proposal.
     #[error("out-of-order commit of {0}")]
     CommitWithoutProposal(
-        /// The zxid.
+        /// The zxid in the COMMIT packet.
         Zxid,
     ),
     /// The leader sent TRUNC with a zxid that is not in the local log.

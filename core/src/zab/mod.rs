@@ -1,9 +1,9 @@
 //! Zab, the atomic broadcast protocol that orders all transactions. Payloads are opaque, and the module performs no I/O
 //! and reads no clock.
 //!
-//! [`Peer`] is the state machine of one member. The caller passes it each [`Input`] with the current time and executes
-//! the resulting [`Output`]s; each output documents the response it needs. All behaviour is driven by inputs, so a run
-//! is exactly reproducible.
+//! [`ZabPeer`] is the state machine of one member. The caller passes it each [`ZabInput`] with the current time and
+//! executes the resulting [`ZabOutput`]s; each output documents the response it needs. All behaviour is driven by
+//! inputs, so a run is exactly reproducible.
 //!
 //! ```text
 //!                       ┌──────────────┐  this server elected ┌─ leader ────────────────────────────────┐
@@ -24,7 +24,7 @@
 //! - A proposal commits once a quorum has acknowledged it to the leader of its own epoch and all earlier proposals have
 //!   committed.
 //!
-//! A standalone server runs the same code as a leader without learners ([`Peer::standalone`]).
+//! A standalone server runs the same code as a leader without learners ([`ZabPeer::standalone`]).
 
 mod broadcast;
 mod config;
@@ -46,17 +46,17 @@ pub(crate) mod reconfig;
 pub(crate) mod role_change;
 mod sync_plan;
 
-pub use config::Config;
+pub use config::ZabConfig;
 pub use epoch::{EpochError, Epochs};
 pub use error::ProposeError;
-pub use input::Input;
+pub use input::ZabInput;
 pub use leader::LearnerStats;
-pub use output::{DiskWrite, Output, Role};
-pub use peer::{Peer, Recovered};
-pub use quorum::{Quorum, Quorums};
+pub use output::{DiskWrite, ZabOutput, ZabRole};
+pub use peer::{RecoveredZabState, ZabPeer};
+pub use quorum::{QuorumVerifier, RequiredQuorums};
 pub use recent_log::{LogEntry, RecentLog};
 
-use error::RoleExit;
+use error::RoleExitReason;
 
 /// A member's server id (`myid`).
 pub type ServerId = i64;

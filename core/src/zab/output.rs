@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::{LinkId, ServerId, WriteSeq};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{ForwardedRequest, Notification, Packet, SessionTouch};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
 
 /// A member's role in the ensemble, reported once it may serve clients in that role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum ZabRole {
     /// The member has no leader and must not serve clients.
     Looking,
     /// The member is the established leader and may propose.
@@ -71,8 +71,8 @@ pub enum DiskWrite {
 
 /// An action for the caller to perform. Outputs must be executed in the order they are emitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Output {
-    /// Perform a disk write, after all earlier writes. Reply with [`super::Input::Persisted`] once it is durable;
+pub enum ZabOutput {
+    /// Perform a disk write, after all earlier writes. Reply with [`super::ZabInput::Persisted`] once it is durable;
     /// several writes may share one fsync. A disk error is fatal: the caller must not reply, and must stop the member.
     Persist {
         /// The write's sequence number, one higher than that of the previous write.
@@ -86,10 +86,11 @@ pub enum Output {
     Notify {
         /// The recipient.
         to: ServerId,
-        /// The notification.
-        notification: Notification,
+        /// The notification to send, which carries this server's vote.
+        notification: VoteNotification,
     },
-    /// Connect to the leader's quorum port. Reply with [`super::Input::Connected`] or [`super::Input::ConnectFailed`].
+    /// Connect to the leader's quorum port. Reply with [`super::ZabInput::Connected`] or
+    /// [`super::ZabInput::ConnectFailed`].
     Connect {
         /// The leader's server id.
         leader: ServerId,
@@ -98,10 +99,10 @@ pub enum Output {
     Send {
         /// The link to send on.
         link: LinkId,
-        /// The packet.
-        packet: Packet,
+        /// The packet to send.
+        packet: ZabPacket,
     },
-    /// Send a SNAP packet with this zxid, followed by a snapshot that includes exactly the [`Output::Committed`]
+    /// Send a SNAP packet with this zxid, followed by a snapshot that includes exactly the [`ZabOutput::Committed`]
     /// transactions emitted before this output. Later packets on the link must follow the snapshot.
     SendSnapshot {
         /// The learner's link.
@@ -109,8 +110,8 @@ pub enum Output {
         /// The last zxid included in the snapshot.
         zxid: Zxid,
     },
-    /// Leader: reply with [`super::Input::Flushed`] once all data queued on this link so far, including any snapshot,
-    /// has been written to the socket. The leader sends at most a few more megabytes until then.
+    /// Leader: reply with [`super::ZabInput::Flushed`] once all data queued on this link so far, including any
+    /// snapshot, has been written to the socket. The leader sends at most a few more megabytes until then.
     Flush {
         /// The learner's link.
         link: LinkId,
@@ -124,8 +125,9 @@ pub enum Output {
         on: bool,
     },
     /// Leader: read a range of the on-disk log for a learner that is behind the in-memory window. Reply with
-    /// [`super::Input::History`] or [`super::Input::NoHistory`]; only this learner waits for the reply. The caller must
-    /// verify that `after` is in the log, because the learner may have transactions that were never committed.
+    /// [`super::ZabInput::History`] or [`super::ZabInput::NoHistory`]; only this learner waits for the reply. The
+    /// caller must verify that `after` is in the log, because the learner may have transactions that were never
+    /// committed.
     ReadHistory {
         /// The learner's link.
         link: LinkId,
@@ -151,62 +153,62 @@ pub enum Output {
         payload: Bytes,
     },
     /// Update the set of servers that may need to be contacted, and this server's own listen addresses and role. The
-    /// set starts as [`super::Config::ensemble`]; during a reconfiguration it is the union of both configurations. Open
-    /// links stay open, but election connections to unlisted servers are no longer needed.
+    /// set starts as [`super::ZabConfig::ensemble`]; during a reconfiguration it is the union of both configurations.
+    /// Open links stay open, but election connections to unlisted servers are no longer needed.
     Reachable(
-        /// The members. The version is meaningless.
-        Ensemble,
+        /// The servers that may need to be contacted. The version of this configuration is meaningless.
+        EnsembleConfig,
     ),
     /// A new configuration is pending and may become active.
     MembersProposed(
         /// The pending configuration. Its version is the zxid that proposed it.
-        Ensemble,
+        EnsembleConfig,
     ),
     /// A new configuration is active. Make it durable before executing any later output: members that restart with an
     /// outdated configuration could otherwise form a quorum among themselves.
     Activated(
         /// The active configuration.
-        Ensemble,
+        EnsembleConfig,
     ),
     /// The member's role changed. On `Looking`, stop serving; the outcome of requests awaiting the old leader is
     /// unknown. On any other role, the state is up to date and the member can serve.
     RoleChanged(
         /// The new role.
-        Role,
+        ZabRole,
     ),
 
     /// Leader: a learner forwarded a client request.
     ForwardedRequest {
         /// The learner's link, needed to reply to a `sync`.
         link: LinkId,
-        /// The request.
+        /// The forwarded client request.
         request: ForwardedRequest,
     },
     /// Leader: a learner reported activity on these sessions.
     SessionsTouched(
-        /// The sessions.
+        /// The active sessions and their timeouts.
         Vec<SessionTouch>,
     ),
-    /// Leader: a learner asks whether a session is still valid. Reply with [`super::Input::SessionRevalidated`].
+    /// Leader: a learner asks whether a session is still valid. Reply with [`super::ZabInput::SessionRevalidated`].
     RevalidateSession {
         /// The learner's link.
         link: LinkId,
-        /// The session.
+        /// The id of the session to check.
         session: i64,
         /// The session timeout, in milliseconds.
         timeout_ms: i32,
     },
-    /// Learner: the leader's answer to [`super::Input::Revalidate`].
+    /// Learner: the leader's answer to [`super::ZabInput::Revalidate`].
     SessionRevalidated {
-        /// The session.
+        /// The id of the session that the leader checked.
         session: i64,
         /// Whether the session is still valid.
         valid: bool,
     },
-    /// Learner: the oldest forwarded `sync` is complete once every earlier [`Output::Committed`] is applied.
+    /// Learner: the oldest forwarded `sync` is complete once every earlier [`ZabOutput::Committed`] is applied.
     Synced,
 
-    /// The shutdown started by [`super::Input::Resign`] is complete, and further inputs are ignored. Flush queued
+    /// The shutdown started by [`super::ZabInput::Resign`] is complete, and further inputs are ignored. Flush queued
     /// packets, then close all quorum and election connections; the other members start an election when they see them
     /// close.
     Resigned,

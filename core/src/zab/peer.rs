@@ -6,16 +6,18 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::core::PeerCore;
-use super::election::{Election, Vote};
+use super::election::{ElectionVote, FastLeaderElection};
 use super::epoch::{EpochError, Epochs, MAX_EPOCH};
 use super::leader::Leader;
 use super::learner::Learner;
-use super::members::Members;
+use super::members::MembershipState;
 use super::recent_log::RecentLog;
-use super::{Config, Input, LearnerStats, LinkId, Output, ProposeError, Role, RoleExit, ServerId, invariants};
+use super::{
+    LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig, ZabInput, ZabOutput, ZabRole, invariants,
+};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{Packet, ServerState};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{ServerState, ZabPacket};
 
 /// The initial and maximum backoff after a role ended before it served clients, in milliseconds. The backoff doubles
 /// after each consecutive failure.
@@ -26,7 +28,7 @@ const MAX_EARLY_LEARNERS: usize = 64;
 
 /// The state that a member recovered from disk. All of it must be durable and already applied.
 #[derive(Debug)]
-pub struct Recovered {
+pub struct RecoveredZabState {
     /// The contents of the epoch files.
     pub epochs: Epochs,
     /// The tail of the transaction log.
@@ -45,13 +47,13 @@ pub(super) enum RoleState {
 
 /// The Zab state machine of one ensemble member.
 #[derive(Debug)]
-pub struct Peer {
+pub struct ZabPeer {
     pub(super) core: PeerCore,
-    pub(super) election: Election,
+    pub(super) election: FastLeaderElection,
     pub(super) state: RoleState,
-    pub(super) resignation: Resignation,
+    pub(super) resignation: ResignationState,
     /// Learners that connected before this server's election ended, each with its first packet.
-    pub(super) early_learners: BTreeMap<LinkId, Option<Packet>>,
+    pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
     /// The number of consecutive roles that ended before serving clients.
     failed_attempts: u32,
     /// Whether this member stays out of elections because its disk is stalled and it could not persist an epoch.
@@ -59,20 +61,20 @@ pub struct Peer {
     elections_ended: u64,
 }
 
-impl Peer {
+impl ZabPeer {
     /// Creates a member and starts its first election.
     ///
     /// # Errors
     /// [`EpochError`] if the recovered epochs are inconsistent with the log or exhausted.
-    pub fn new(config: Config, recovered: Recovered, now_ms: u64) -> Result<Self, EpochError> {
-        let Recovered { epochs, log, oldest_snapshot } = recovered;
+    pub fn new(config: ZabConfig, recovered: RecoveredZabState, now_ms: u64) -> Result<Self, EpochError> {
+        let RecoveredZabState { epochs, log, oldest_snapshot } = recovered;
         if epochs.accepted() >= MAX_EPOCH {
             return Err(EpochError::Exhausted { accepted: epochs.accepted() });
         }
         if log.last().epoch() > epochs.accepted() {
             return Err(EpochError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
         }
-        let members = Members::new(config.server_id, config.ensemble.clone());
+        let members = MembershipState::new(config.server_id, config.ensemble.clone());
         let mut core = PeerCore::new(config, members, epochs, log);
         core.oldest_snapshot = oldest_snapshot;
         core.recover_members();
@@ -84,19 +86,19 @@ impl Peer {
     /// Creates a standalone server. It leads from the start, assigns zxids after `last` (its last logged zxid),
     /// negotiates no epoch, and never steps down.
     pub fn standalone(server_id: ServerId, last: Zxid, now_ms: u64) -> Self {
-        let config = Config::new(server_id, Ensemble::default());
-        let alone = Members::standalone(server_id);
+        let config = ZabConfig::new(server_id, EnsembleConfig::default());
+        let members = MembershipState::standalone(server_id);
         // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = RecentLog::new(last, Vec::new(), 0, 0);
-        let mut peer = Self::looking(PeerCore::new(config, alone, Epochs::default(), log));
+        let mut peer = Self::looking(PeerCore::new(config, members, Epochs::default(), log));
         peer.state = RoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
     }
 
     fn looking(core: PeerCore) -> Self {
-        let election = Election::new(&core.config, &core.members);
-        let (state, resignation) = (RoleState::Looking, Resignation::None);
-        Peer {
+        let election = FastLeaderElection::new(&core.config, &core.members);
+        let (state, resignation) = (RoleState::Looking, ResignationState::None);
+        ZabPeer {
             core,
             election,
             state,
@@ -108,14 +110,14 @@ impl Peer {
         }
     }
 
-    /// Handles one input. Drain the resulting actions with [`Peer::poll_output`].
-    pub fn handle(&mut self, now_ms: u64, input: Input) {
-        if self.resignation == Resignation::Done {
+    /// Handles one input. Drain the resulting actions with [`ZabPeer::poll_output`].
+    pub fn handle(&mut self, now_ms: u64, input: ZabInput) {
+        if self.resignation == ResignationState::Done {
             return;
         }
         self.core.now_ms = now_ms;
-        if let Err(why) = self.dispatch(now_ms, input) {
-            self.restart_election(now_ms, why);
+        if let Err(reason) = self.dispatch(now_ms, input) {
+            self.restart_election(now_ms, reason);
         }
         self.on_config_change(now_ms);
         self.conclude_resignation(now_ms);
@@ -124,11 +126,11 @@ impl Peer {
     }
 
     /// Returns the next action to perform, or `None` if there is none.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<ZabOutput> {
         self.core.outputs.pop_front()
     }
 
-    /// Returns the time at which [`Input::Tick`] is next due, in milliseconds.
+    /// Returns the time at which [`ZabInput::Tick`] is next due, in milliseconds.
     pub fn poll_timeout(&self) -> u64 {
         let due = match &self.state {
             RoleState::Looking if self.suspended => u64::MAX,
@@ -138,31 +140,32 @@ impl Peer {
         };
         let due = due.min(self.disk_deadline_ms().unwrap_or(u64::MAX));
         match self.resignation {
-            Resignation::None => due,
-            Resignation::Draining { until_ms } => due.min(until_ms),
-            Resignation::Done => u64::MAX,
+            ResignationState::None => due,
+            ResignationState::Draining { until_ms } => due.min(until_ms),
+            ResignationState::Done => u64::MAX,
         }
     }
 
-    /// Proposes `payload` and returns its zxid, which is the value of [`Peer::next_zxid`] before the call. The payload
-    /// is later emitted as [`Output::Committed`]. If this member loses leadership first, the outcome is unknown.
+    /// Proposes `payload` and returns its zxid, which is the value of [`ZabPeer::next_zxid`] before the call. The
+    /// payload is later emitted as [`ZabOutput::Committed`]. If this member loses leadership first, the outcome is
+    /// unknown.
     ///
     /// # Errors
-    /// [`ProposeError::NotLeading`] if this member is not the established leader, has received [`Input::Resign`], or
+    /// [`ProposeError::NotLeading`] if this member is not the established leader, has received [`ZabInput::Resign`], or
     /// has exhausted the epoch's zxid counter (which makes it step down). A reconfiguration can also fail with the
     /// other variants.
     pub fn propose(&mut self, now_ms: u64, payload: &Bytes) -> Result<Zxid, ProposeError> {
-        if self.resignation != Resignation::None {
+        if self.resignation != ResignationState::None {
             return Err(ProposeError::NotLeading);
         }
         self.core.now_ms = now_ms;
         let RoleState::Leading(leader) = &self.state else { return Err(ProposeError::NotLeading) };
         if leader.is_established() && leader.is_counter_exhausted() {
-            self.restart_election(now_ms, RoleExit::CounterExhausted);
+            self.restart_election(now_ms, RoleExitReason::CounterExhausted);
             return Err(ProposeError::NotLeading);
         }
         if let Some(members) = self.core.members_in(leader.next_zxid(), payload) {
-            self.may_change_members(&members)?;
+            self.check_reconfig(&members)?;
         }
         match &mut self.state {
             RoleState::Leading(leader) => leader.propose(&mut self.core, payload),
@@ -199,7 +202,8 @@ impl Peer {
         }
     }
 
-    /// Returns the number of elections that this member has completed since startup.
+    /// Returns the number of elections that this member has completed since startup. A role change caused by a
+    /// reconfiguration also counts as one.
     pub fn elections_ended(&self) -> u64 {
         self.elections_ended
     }
@@ -224,15 +228,15 @@ impl Peer {
         }
     }
 
-    fn dispatch(&mut self, now_ms: u64, input: Input) -> Result<(), RoleExit> {
+    fn dispatch(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         let state = self.server_state();
         match input {
-            Input::Tick => self.tick(now_ms),
-            Input::Resign => {
+            ZabInput::Tick => self.tick(now_ms),
+            ZabInput::Resign => {
                 self.resign(now_ms);
                 Ok(())
             }
-            Input::Persisted { through } => {
+            ZabInput::Persisted { through } => {
                 self.core.disk.persisted(now_ms, through);
                 if self.suspended && !self.core.is_disk_stalled() {
                     tracing::info!("disk recovered; rejoining leader election");
@@ -247,8 +251,8 @@ impl Peer {
                 self.note_established();
                 Ok(())
             }
-            Input::Notification { .. } if self.suspended => Ok(()),
-            Input::Notification { from, notification } => {
+            ZabInput::Notification { .. } if self.suspended => Ok(()),
+            ZabInput::Notification { from, notification } => {
                 self.adopt_members(now_ms, &notification.config);
                 self.election.on_notification(now_ms, state, from, &notification, &mut self.core.outputs);
                 match &mut self.state {
@@ -258,22 +262,22 @@ impl Peer {
                     _ => Ok(()),
                 }
             }
-            Input::ElectionLinkUp { peer } => {
+            ZabInput::ElectionLinkUp { peer } => {
                 // A suspended member must not send its vote, so pass a state other than LOOKING.
                 let state = if self.suspended { ServerState::Observing } else { state };
                 self.election.link_up(now_ms, state, peer, &mut self.core.outputs);
                 Ok(())
             }
-            Input::ElectionLinkDown { peer } => {
+            ZabInput::ElectionLinkDown { peer } => {
                 self.election.link_down(now_ms, peer);
                 Ok(())
             }
-            Input::Accepted { link } => {
+            ZabInput::Accepted { link } => {
                 self.on_accepted(now_ms, link);
                 Ok(())
             }
-            Input::Packet { link, packet } => self.on_packet(now_ms, link, packet),
-            Input::LinkClosed { link } => {
+            ZabInput::Packet { link, packet } => self.on_packet(now_ms, link, packet),
+            ZabInput::LinkClosed { link } => {
                 self.early_learners.remove(&link);
                 match &mut self.state {
                     RoleState::Looking => Ok(()),
@@ -287,10 +291,10 @@ impl Peer {
                     }
                 }
             }
-            Input::Connected { link, leader } => {
+            ZabInput::Connected { link, leader } => {
                 match &mut self.state {
                     RoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
-                    _ => self.core.emit(Output::Disconnect { link }),
+                    _ => self.core.emit(ZabOutput::Disconnect { link }),
                 }
                 Ok(())
             }
@@ -298,40 +302,41 @@ impl Peer {
         }
     }
 
-    /// Dispatches an input that applies to a single role. In any other role the input is stale and is ignored.
-    fn dispatch_to_role(&mut self, now_ms: u64, input: Input) -> Result<(), RoleExit> {
+    /// Dispatches an input that only a leader or a learner handles, and ignores it if it does not apply to the current
+    /// role. Session touches are buffered in any role.
+    fn dispatch_to_role(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         match (&mut self.state, input) {
-            (_, Input::Touched(touches)) => self.core.touch(touches),
-            (RoleState::Learning(learner), Input::ConnectFailed { leader }) => {
+            (_, ZabInput::Touched(touches)) => self.core.touch(touches),
+            (RoleState::Learning(learner), ZabInput::ConnectFailed { leader }) => {
                 learner.connect_failed(now_ms, leader, self.election.is_unreachable(leader))?;
             }
-            (RoleState::Learning(learner), Input::LinkActivity { link }) if learner.link() == Some(link) => {
+            (RoleState::Learning(learner), ZabInput::LinkActivity { link }) if learner.link() == Some(link) => {
                 learner.record_activity(&self.core, now_ms);
             }
-            (RoleState::Leading(leader), Input::LinkActivity { link }) => {
+            (RoleState::Leading(leader), ZabInput::LinkActivity { link }) => {
                 leader.record_activity(&self.core, now_ms, link);
             }
-            (RoleState::Leading(leader), Input::Flushed { link }) => leader.on_flushed(&mut self.core, now_ms, link),
-            (RoleState::Learning(learner), Input::SnapshotReceived { link }) => {
+            (RoleState::Leading(leader), ZabInput::Flushed { link }) => leader.on_flushed(&mut self.core, now_ms, link),
+            (RoleState::Learning(learner), ZabInput::SnapshotReceived { link }) => {
                 learner.snapshot_received(&mut self.core, link)?;
             }
-            (RoleState::Learning(learner), Input::SnapshotMembers { link, members }) => {
+            (RoleState::Learning(learner), ZabInput::SnapshotMembers { link, members }) => {
                 learner.snapshot_members(link, members);
             }
-            (RoleState::Learning(learner), Input::Forward(request)) => learner.forward(&mut self.core, request),
-            (RoleState::Learning(learner), Input::Revalidate { session, timeout_ms }) => {
+            (RoleState::Learning(learner), ZabInput::Forward(request)) => learner.forward(&mut self.core, request),
+            (RoleState::Learning(learner), ZabInput::Revalidate { session, timeout_ms }) => {
                 learner.revalidate(&mut self.core, session, timeout_ms);
             }
-            (RoleState::Leading(leader), Input::SessionRevalidated { link, session, valid }) => {
+            (RoleState::Leading(leader), ZabInput::SessionRevalidated { link, session, valid }) => {
                 leader.session_revalidated(&mut self.core, link, session, valid);
             }
-            (RoleState::Leading(leader), Input::History { link, entries }) => {
+            (RoleState::Leading(leader), ZabInput::History { link, entries }) => {
                 leader.on_history(&mut self.core, now_ms, link, entries);
             }
-            (RoleState::Leading(leader), Input::NoHistory { link }) => {
+            (RoleState::Leading(leader), ZabInput::NoHistory { link }) => {
                 leader.on_no_history(&mut self.core, now_ms, link);
             }
-            (RoleState::Leading(leader), Input::AnswerSync { link }) => leader.answer_sync(&mut self.core, link),
+            (RoleState::Leading(leader), ZabInput::AnswerSync { link }) => leader.answer_sync(&mut self.core, link),
             _ => {}
         }
         Ok(())
@@ -349,9 +354,9 @@ impl Peer {
         if requires_disk { self.core.disk_stall_deadline_ms() } else { None }
     }
 
-    fn tick(&mut self, now_ms: u64) -> Result<(), RoleExit> {
+    fn tick(&mut self, now_ms: u64) -> Result<(), RoleExitReason> {
         if self.disk_deadline_ms().is_some_and(|at| at <= now_ms) {
-            return Err(RoleExit::DiskStalled);
+            return Err(RoleExitReason::DiskStalled);
         }
         match &mut self.state {
             RoleState::Looking if self.suspended => Ok(()),
@@ -371,11 +376,11 @@ impl Peer {
             RoleState::Looking if self.early_learners.len() < MAX_EARLY_LEARNERS && !self.suspended => {
                 self.early_learners.insert(link, None);
             }
-            _ => self.core.emit(Output::Disconnect { link }),
+            _ => self.core.emit(ZabOutput::Disconnect { link }),
         }
     }
 
-    fn on_packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) -> Result<(), RoleExit> {
+    fn on_packet(&mut self, now_ms: u64, link: LinkId, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match &mut self.state {
             RoleState::Leading(leader) => leader.on_packet(&mut self.core, now_ms, link, packet)?,
             RoleState::Learning(learner) => learner.on_packet(&mut self.core, now_ms, link, packet)?,
@@ -384,7 +389,7 @@ impl Peer {
                 Some(Some(_)) => {
                     // Protocol violation: a learner must wait for LEADERINFO before it sends a second packet.
                     self.early_learners.remove(&link);
-                    self.core.emit(Output::Disconnect { link });
+                    self.core.emit(ZabOutput::Disconnect { link });
                 }
                 None => {}
             },
@@ -406,22 +411,23 @@ impl Peer {
     }
 
     fn conclude_election(&mut self, now_ms: u64) {
-        while matches!(self.state, RoleState::Looking) && self.resignation == Resignation::None && !self.suspended {
+        while matches!(self.state, RoleState::Looking) && self.resignation == ResignationState::None && !self.suspended
+        {
             let Some(vote) = self.election.decision(now_ms) else { return };
             self.election.finish(vote);
-            if let Err(why) = self.enter_role(now_ms, vote) {
-                self.restart_election(now_ms, why);
+            if let Err(reason) = self.enter_role(now_ms, vote) {
+                self.restart_election(now_ms, reason);
             }
         }
     }
 
-    pub(super) fn enter_role(&mut self, now_ms: u64, vote: Vote) -> Result<(), RoleExit> {
+    pub(super) fn enter_role(&mut self, now_ms: u64, vote: ElectionVote) -> Result<(), RoleExitReason> {
         self.elections_ended += 1;
         let early_learners = std::mem::take(&mut self.early_learners);
         tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "election finished");
         if vote.leader != self.core.config.server_id {
             for link in early_learners.into_keys() {
-                self.core.emit(Output::Disconnect { link });
+                self.core.emit(ZabOutput::Disconnect { link });
             }
             self.state = RoleState::Learning(Box::new(Learner::new(&mut self.core, now_ms, vote.leader)));
             return Ok(());
@@ -440,9 +446,9 @@ impl Peer {
         Ok(())
     }
 
-    pub(super) fn restart_election(&mut self, now_ms: u64, why: RoleExit) {
-        if let Some(served) = self.leave_role(why)
-            && self.resignation == Resignation::None
+    pub(super) fn restart_election(&mut self, now_ms: u64, reason: RoleExitReason) {
+        if let Some(served) = self.leave_role(reason)
+            && self.resignation == ResignationState::None
         {
             self.failed_attempts = if served { 0 } else { self.failed_attempts + 1 };
             let pause = match self.failed_attempts {
@@ -454,24 +460,27 @@ impl Peer {
     }
 
     /// Ends the current role. Returns whether it had served clients, or `None` if there was no role.
-    pub(super) fn leave_role(&mut self, why: RoleExit) -> Option<bool> {
+    pub(super) fn leave_role(&mut self, reason: RoleExitReason) -> Option<bool> {
         let (served, links): (bool, Vec<LinkId>) = match &self.state {
             RoleState::Looking => return None,
             RoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
             RoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
         };
-        if matches!(why, RoleExit::WouldLoseCommitted { .. }) {
-            tracing::error!(%why, "safety violation: committed transactions would be lost");
-        } else if why == RoleExit::DiskStalled {
-            tracing::error!(%why, "disk stalled; this member is out of service until the disk recovers");
+        if matches!(reason, RoleExitReason::WouldLoseCommitted { .. }) {
+            tracing::error!(
+                %reason,
+                "safety violation: committed transactions would be lost; refusing to sync with this leader"
+            );
+        } else if reason == RoleExitReason::DiskStalled {
+            tracing::error!(%reason, "disk stalled; this member is out of service until the disk recovers");
         } else {
-            tracing::info!(%why, "leaving current role");
+            tracing::info!(%reason, "leaving current role");
         }
         for link in links {
-            self.core.emit(Output::Disconnect { link });
+            self.core.emit(ZabOutput::Disconnect { link });
         }
         if served {
-            self.core.emit(Output::RoleChanged(Role::Looking));
+            self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
         self.state = RoleState::Looking;
         Some(served)
@@ -508,7 +517,7 @@ impl Peer {
 
 /// The progress of a graceful shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Resignation {
+pub(super) enum ResignationState {
     /// No shutdown was requested.
     None,
     /// The member has stopped proposing, and finishes by `until_ms` at the latest.
@@ -517,18 +526,18 @@ pub(super) enum Resignation {
     Done,
 }
 
-impl Peer {
+impl ZabPeer {
     pub(super) fn resign(&mut self, now_ms: u64) {
-        if self.resignation == Resignation::None {
+        if self.resignation == ResignationState::None {
             let until_ms = now_ms + self.core.config.tick_ms / 2;
             tracing::info!(outstanding = self.outstanding(), "resigning from the ensemble for shutdown");
-            self.resignation = Resignation::Draining { until_ms };
+            self.resignation = ResignationState::Draining { until_ms };
         }
     }
 
     /// Completes the shutdown once no proposal can still commit, or the deadline has passed.
     pub(super) fn conclude_resignation(&mut self, now_ms: u64) {
-        let Resignation::Draining { until_ms } = self.resignation else { return };
+        let ResignationState::Draining { until_ms } = self.resignation else { return };
         let (serves, may_commit_more) = match &self.state {
             RoleState::Looking => (false, false),
             RoleState::Learning(learner) => (learner.is_serving(), false),
@@ -542,10 +551,10 @@ impl Peer {
         }
         // The caller closes the links, because the last commits may still be queued on them.
         if serves {
-            self.core.emit(Output::RoleChanged(Role::Looking));
+            self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
-        self.core.emit(Output::Resigned);
-        (self.state, self.resignation) = (RoleState::Looking, Resignation::Done);
+        self.core.emit(ZabOutput::Resigned);
+        (self.state, self.resignation) = (RoleState::Looking, ResignationState::Done);
         self.early_learners.clear();
     }
 }

@@ -7,7 +7,7 @@ use super::WriteSeq;
 
 /// The writes that were issued to the local disk and are not yet durable.
 #[derive(Debug, Default)]
-pub(super) struct PendingWrites {
+pub(super) struct PendingDiskWrites {
     issued: WriteSeq,
     persisted: WriteSeq,
     /// The pending writes that have a payload, with their sizes in bytes, oldest first.
@@ -16,7 +16,7 @@ pub(super) struct PendingWrites {
     no_progress_since_ms: Option<u64>,
 }
 
-impl PendingWrites {
+impl PendingDiskWrites {
     /// Records a new write of `bytes` bytes and returns its sequence number.
     pub(super) fn issue(&mut self, now_ms: u64, bytes: usize) -> WriteSeq {
         self.issued += 1;
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn completions_reset_the_stall_timer() {
-        let mut disk = PendingWrites::default();
+        let mut disk = PendingDiskWrites::default();
         assert_eq!((disk.issue(10, 7), disk.issue(20, 0), disk.issue(30, 5)), (1, 2, 3));
         assert_eq!((disk.no_progress_since_ms(), disk.waiting_bytes()), (Some(10), 12));
         disk.persisted(40, 1);

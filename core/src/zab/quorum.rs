@@ -4,26 +4,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ServerId;
-use crate::wire::ensemble::{Ensemble, Role};
+use crate::wire::ensemble::{EnsembleConfig, MemberRole};
 
 /// The quorum rule of one configuration, like ZooKeeper's `QuorumVerifier`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Quorum {
+pub struct QuorumVerifier {
     voters: BTreeSet<ServerId>,
     /// The voters' weights in each group, or `None` for a simple majority.
     groups: Option<Vec<BTreeMap<ServerId, i64>>>,
 }
 
-impl Quorum {
+impl QuorumVerifier {
     /// Creates a simple majority rule over `voters`.
     pub fn majority(voters: BTreeSet<ServerId>) -> Self {
-        Quorum { voters, groups: None }
+        QuorumVerifier { voters, groups: None }
     }
 
     /// Creates the rule that `ensemble` defines. With groups, a voter outside every group has no weight, and negative
     /// weights count as 0.
-    pub fn of(ensemble: &Ensemble) -> Self {
-        let participants = ensemble.members.iter().filter(|(_, member)| member.role == Role::Participant);
+    pub fn of(ensemble: &EnsembleConfig) -> Self {
+        let participants = ensemble.members.iter().filter(|(_, member)| member.role == MemberRole::Participant);
         let voters: BTreeSet<ServerId> = participants.map(|(id, _)| *id).collect();
         let groups = ensemble.hierarchy.as_ref().map(|hierarchy| {
             let weight = |id: &ServerId| (*id, hierarchy.weights.get(id).copied().unwrap_or(1).max(0));
@@ -33,7 +33,7 @@ impl Quorum {
                 .map(|ids| ids.iter().filter(|id| voters.contains(id)).map(weight).collect())
                 .collect()
         });
-        Quorum { voters, groups }
+        QuorumVerifier { voters, groups }
     }
 
     /// Returns all voters, including any with zero weight.
@@ -43,8 +43,8 @@ impl Quorum {
 
     /// Returns whether the member may lead, which requires a vote with non-zero weight.
     pub fn may_lead(&self, id: ServerId) -> bool {
-        let weighs = |group: &BTreeMap<ServerId, i64>| group.get(&id).is_some_and(|weight| *weight > 0);
-        self.voters.contains(&id) && self.groups.as_ref().is_none_or(|groups| groups.iter().any(weighs))
+        let has_weight = |group: &BTreeMap<ServerId, i64>| group.get(&id).is_some_and(|weight| *weight > 0);
+        self.voters.contains(&id) && self.groups.as_ref().is_none_or(|groups| groups.iter().any(has_weight))
     }
 
     /// Returns whether the members for which `has` is true form a quorum.
@@ -54,13 +54,13 @@ impl Quorum {
             Some(groups) => {
                 // Sum in `i128`, because two large weights overflow `i64`.
                 let total = |group: &BTreeMap<ServerId, i64>| group.values().copied().map(i128::from).sum::<i128>();
-                let won = |group: &&BTreeMap<ServerId, i64>| {
-                    let having = group.iter().filter(|(id, _)| has(**id));
-                    let weight: i128 = having.map(|(_, weight)| i128::from(*weight)).sum();
+                let has_majority = |group: &&BTreeMap<ServerId, i64>| {
+                    let present = group.iter().filter(|(id, _)| has(**id));
+                    let weight: i128 = present.map(|(_, weight)| i128::from(*weight)).sum();
                     weight > total(group) / 2
                 };
-                let counting = groups.iter().filter(|group| total(group) > 0).count();
-                groups.iter().filter(won).count() > counting / 2
+                let weighted_groups = groups.iter().filter(|group| total(group) > 0).count();
+                groups.iter().filter(has_majority).count() > weighted_groups / 2
             }
         }
     }
@@ -69,20 +69,20 @@ impl Quorum {
 /// The quorums that a decision requires: that of the active configuration, plus that of the pending one during a
 /// reconfiguration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Quorums {
-    current: Quorum,
-    next: Option<Quorum>,
+pub struct RequiredQuorums {
+    current: QuorumVerifier,
+    next: Option<QuorumVerifier>,
 }
 
-impl Quorums {
+impl RequiredQuorums {
     /// Requires a quorum of a single configuration.
-    pub fn single(current: Quorum) -> Self {
-        Quorums { current, next: None }
+    pub fn single(current: QuorumVerifier) -> Self {
+        RequiredQuorums { current, next: None }
     }
 
     /// Requires a joint quorum: a quorum of each configuration.
-    pub fn joint(current: Quorum, next: Quorum) -> Self {
-        Quorums { current, next: Some(next) }
+    pub fn joint(current: QuorumVerifier, next: QuorumVerifier) -> Self {
+        RequiredQuorums { current, next: Some(next) }
     }
 
     /// Returns whether the members for which `has` is true form a quorum in every configuration.
@@ -116,7 +116,7 @@ impl Quorums {
         self.each().flat_map(|quorum| quorum.voters.iter().copied()).collect()
     }
 
-    fn each(&self) -> impl Iterator<Item = &Quorum> {
+    fn each(&self) -> impl Iterator<Item = &QuorumVerifier> {
         std::iter::once(&self.current).chain(&self.next)
     }
 }
@@ -127,29 +127,29 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn met(quorum: &Quorum, ids: &[ServerId]) -> bool {
+    fn met(quorum: &QuorumVerifier, ids: &[ServerId]) -> bool {
         quorum.is_met(|id| ids.contains(&id))
     }
 
-    fn ensemble(text: &str) -> Ensemble {
+    fn ensemble(text: &str) -> EnsembleConfig {
         text.parse().unwrap()
     }
 
     #[test]
     fn a_majority_is_more_than_half_of_the_voters() {
         let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nserver.5=e:1:2:observer";
-        let four = Quorum::of(&ensemble(text));
+        let four = QuorumVerifier::of(&ensemble(text));
         assert!(!met(&four, &[1, 2]), "two of four are not more than half");
         assert!(met(&four, &[1, 2, 4]));
         assert!(!met(&four, &[1, 2, 5, 9]), "observers and non-members do not count");
-        assert!(!met(&Quorum::majority(BTreeSet::new()), &[]), "an empty configuration has no quorum");
+        assert!(!met(&QuorumVerifier::majority(BTreeSet::new()), &[]), "an empty configuration has no quorum");
     }
 
     #[test]
     fn hierarchical_quorum_needs_a_weight_majority_in_a_majority_of_groups() {
         let servers: Vec<String> = (1..=9).map(|id| format!("server.{id}=h:1:2")).collect();
         let text = servers.join("\n") + "\ngroup.1=1:2:3\ngroup.2=4:5:6\ngroup.3=7:8:9\nweight.4=3\nweight.9=0";
-        let quorum = Quorum::of(&ensemble(&text));
+        let quorum = QuorumVerifier::of(&ensemble(&text));
         assert!(met(&quorum, &[1, 2, 7, 8]));
         assert!(met(&quorum, &[1, 2, 4]), "4 weighs more than 5 and 6 together");
         assert!(!met(&quorum, &[1, 2, 5, 6]), "group 2 has no majority without server 4");
@@ -162,14 +162,14 @@ mod tests {
         let max = i64::MAX;
         let text =
             format!("server.1=h:1:2\nserver.2=h:1:2\nserver.3=h:1:2\ngroup.1=1:2:3\nweight.1={max}\nweight.2={max}");
-        let quorum = Quorum::of(&ensemble(&text));
+        let quorum = QuorumVerifier::of(&ensemble(&text));
         assert!(met(&quorum, &[1, 2]) && met(&quorum, &[1, 3]) && !met(&quorum, &[1]) && !met(&quorum, &[3]));
     }
 
     #[test]
     fn joint_quorum_needs_both_configurations() {
-        let old = Quorum::majority(BTreeSet::from([1, 2, 3]));
-        let both = Quorums::joint(old, Quorum::majority(BTreeSet::from([3, 4, 5])));
+        let old = QuorumVerifier::majority(BTreeSet::from([1, 2, 3]));
+        let both = RequiredQuorums::joint(old, QuorumVerifier::majority(BTreeSet::from([3, 4, 5])));
         assert!(!both.are_met(|id| id <= 3));
         assert!(!both.are_met(|id| id >= 3));
         assert!(both.are_met(|id| id >= 2 && id != 5));
@@ -182,8 +182,9 @@ mod tests {
             groups in prop::collection::vec(prop::collection::vec(0i64..4, 1..4), 1..4),
             hierarchical: bool, one: u16, two: u16,
         ) {
-            let weights: Vec<(usize, i64)> = groups.iter().enumerate().flat_map(|(g, w)| w.iter().map(move |w| (g, *w))).collect();
-            let mut quorum = Quorum::majority((0..weights.len() as i64).collect());
+            let weights: Vec<(usize, i64)> =
+                groups.iter().enumerate().flat_map(|(g, w)| w.iter().map(move |w| (g, *w))).collect();
+            let mut quorum = QuorumVerifier::majority((0..weights.len() as i64).collect());
             if hierarchical {
                 let mut of_group = vec![BTreeMap::new(); groups.len()];
                 for (id, (group, weight)) in weights.iter().enumerate() {

@@ -76,7 +76,7 @@ impl RecentLog {
     }
 
     /// Returns whether `zxid` is the base or an entry of the window.
-    pub fn has(&self, zxid: Zxid) -> bool {
+    pub fn contains(&self, zxid: Zxid) -> bool {
         zxid == self.base || self.at_or_before(zxid) == Some(zxid)
     }
 
@@ -208,7 +208,8 @@ mod tests {
         assert_eq!(log.after(Zxid::ZERO).count(), 2);
     }
 
-    /// Retention avoids reading the log from disk for a learner that is only slightly behind.
+    /// The window retains entries that a learner still needs, so that a learner that is only slightly behind causes no
+    /// read of the on-disk log.
     #[test]
     fn entries_needed_by_a_learner_are_retained_up_to_the_byte_limit() {
         let mut log = RecentLog::new(Zxid::ZERO, Vec::new(), 1, 45);
@@ -240,7 +241,7 @@ mod tests {
     #[test]
     fn positions_are_found_within_the_window_only() {
         let log = log(vec![entry(1, 2), entry(1, 3), entry(4, 1)]);
-        assert!(log.has(Zxid::new(1, 1)) && log.has(Zxid::new(4, 1)) && !log.has(Zxid::new(1, 4)));
+        assert!(log.contains(Zxid::new(1, 1)) && log.contains(Zxid::new(4, 1)) && !log.contains(Zxid::new(1, 4)));
         assert_eq!(log.at_or_before(Zxid::new(3, 9)), Some(Zxid::new(1, 3)));
         assert_eq!(log.at_or_before(Zxid::new(1, 0)), None);
     }

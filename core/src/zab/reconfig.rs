@@ -4,25 +4,25 @@
 use bytes::Bytes;
 
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::zab::Output;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::zab::ZabOutput;
 use crate::zab::core::PeerCore;
 
 impl PeerCore {
     /// Returns the configuration that `payload` proposes, if it is a reconfig transaction.
-    pub(in crate::zab) fn members_in(&self, zxid: Zxid, payload: &Bytes) -> Option<Ensemble> {
+    pub(in crate::zab) fn members_in(&self, zxid: Zxid, payload: &Bytes) -> Option<EnsembleConfig> {
         let members = self.config.parse_reconfig?(payload)?;
-        Some(Ensemble { version: zxid.0, ..members })
+        Some(EnsembleConfig { version: zxid.0, ..members })
     }
 
     /// Records `members` as the pending configuration, found in the local log or announced by the leader.
-    pub(in crate::zab) fn propose_members(&mut self, members: Ensemble) {
+    pub(in crate::zab) fn propose_members(&mut self, members: EnsembleConfig) {
         if self.members.propose(members.clone()) {
             // A second reconfiguration implies that the first is committed. Activate the first now, so that it survives
             // a restart.
             self.activate_members(Zxid(self.members.current().version));
             self.emit_reachable();
-            self.emit(Output::MembersProposed(members));
+            self.emit(ZabOutput::MembersProposed(members));
         }
     }
 
@@ -31,7 +31,7 @@ impl PeerCore {
     pub(in crate::zab) fn assign_initial_version(&mut self, epoch: u32) {
         if self.config.parse_reconfig.is_some() && self.members.newest().version == 0 {
             let version = Zxid::new(epoch, 0).0;
-            self.propose_members(Ensemble { version, ..self.members.current().clone() });
+            self.propose_members(EnsembleConfig { version, ..self.members.current().clone() });
         }
     }
 
@@ -48,13 +48,13 @@ impl PeerCore {
     /// Activates the configuration proposed at or before `through`, if any.
     pub(in crate::zab) fn activate_members(&mut self, through: Zxid) {
         if let Some(members) = self.members.activate(through).cloned() {
-            self.emit(Output::Activated(members));
+            self.emit(ZabOutput::Activated(members));
             self.emit_reachable();
         }
     }
 
     /// Activates a configuration that is active on another member, if it is newer. Returns whether it was newer.
-    pub(in crate::zab) fn adopt_members(&mut self, members: &Ensemble) -> bool {
+    pub(in crate::zab) fn adopt_members(&mut self, members: &EnsembleConfig) -> bool {
         let newer = self.members.adopt(members);
         if newer {
             self.activate_members(Zxid(members.version));
@@ -69,7 +69,7 @@ impl PeerCore {
     }
 
     /// Replaces the pending configuration with the one stored in a newly installed snapshot.
-    pub(in crate::zab) fn replace_members(&mut self, in_snapshot: Option<Ensemble>) {
+    pub(in crate::zab) fn replace_members(&mut self, in_snapshot: Option<EnsembleConfig>) {
         self.members.discard_pending();
         if let Some(members) = in_snapshot {
             self.propose_members(members);
@@ -77,11 +77,11 @@ impl PeerCore {
         self.emit_reachable();
     }
 
-    /// Emits `Output::Reachable` if the set of peers changed. Must be called before any message to a new peer is
+    /// Emits `ZabOutput::Reachable` if the set of peers changed. Must be called before any message to a new peer is
     /// emitted.
     fn emit_reachable(&mut self) {
         if let Some(members) = self.members.newly_reachable().cloned() {
-            self.emit(Output::Reachable(members));
+            self.emit(ZabOutput::Reachable(members));
         }
     }
 }

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::learner::Learner;
-use crate::zab::peer::{Peer, Resignation, RoleState};
-use crate::zab::{ProposeError, RoleExit, ServerId};
+use crate::zab::peer::{ResignationState, RoleState, ZabPeer};
+use crate::zab::{ProposeError, RoleExitReason, ServerId};
 
-impl Peer {
+impl ZabPeer {
     /// Returns the active configuration.
-    pub fn members(&self) -> &Ensemble {
+    pub fn members(&self) -> &EnsembleConfig {
         self.core.members.current()
     }
 
@@ -18,8 +18,8 @@ impl Peer {
     /// is synced with this leader.
     ///
     /// # Errors
-    /// The [`ProposeError`] that [`Peer::propose`] would return.
-    pub fn may_change_members(&self, members: &Ensemble) -> Result<(), ProposeError> {
+    /// The [`ProposeError`] that [`ZabPeer::propose`] would return.
+    pub fn check_reconfig(&self, members: &EnsembleConfig) -> Result<(), ProposeError> {
         match &self.state {
             RoleState::Leading(leader) if leader.is_established() => {
                 self.core.members.check_reconfig(members, |id| leader.has_synced(id))
@@ -30,7 +30,7 @@ impl Peer {
 
     /// Updates the election and this member's role if a new configuration has become active.
     pub(in crate::zab) fn on_config_change(&mut self, now_ms: u64) {
-        if !self.core.members.take_change() || self.resignation != Resignation::None {
+        if !self.core.members.take_change() || self.resignation != ResignationState::None {
             return;
         }
         self.election.set_members(&self.core.members);
@@ -40,18 +40,18 @@ impl Peer {
             // Establishing this leader activated a configuration in which it may not lead. The new members elect
             // another.
             RoleState::Leading(leader) if leader.handover().is_none() && !may_lead => {
-                return self.restart_election(now_ms, RoleExit::MembersChanged);
+                return self.restart_election(now_ms, RoleExitReason::MembersChanged);
             }
             RoleState::Leading(leader) => leader.handover(),
             RoleState::Learning(learner) => reconnect_target(learner, self.core.members.observes()),
         };
         let Some(leader) = leader else { return };
         // Every member knows the designated leader, so no election is needed.
-        self.leave_role(RoleExit::MembersChanged);
+        self.leave_role(RoleExitReason::MembersChanged);
         let vote = self.election.vote_for(leader, self.core.log.last(), self.core.epochs.current());
         self.election.finish(vote);
-        if let Err(why) = self.enter_role(now_ms, vote) {
-            self.restart_election(now_ms, why);
+        if let Err(reason) = self.enter_role(now_ms, vote) {
+            self.restart_election(now_ms, reason);
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) enum SyncPlan {
 
 /// Chooses how to sync a learner whose log ends at `last` with the leader's `log`.
 pub(super) fn plan(log: &RecentLog, last: Zxid) -> SyncPlan {
-    if log.has(last) {
+    if log.contains(last) {
         return SyncPlan::Diff { from: last };
     }
     match log.at_or_before(last) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, EventKind, State, Version};
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
-    Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly,
+    Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord,
     PathRequest, SetWatches, StatResponse, WatchesRequest,
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
@@ -197,7 +197,7 @@ async fn slow_watch_consumer_gets_resynced_on_overflow() {
     // The `sync` reply arrives after all the events.
     let sync = client.sync("/");
     let request = connection.expect(OpCode::Sync).await;
-    connection.answer(&request, 5, &PathOnly { path: "/".into() }).await;
+    connection.answer(&request, 5, &PathRecord { path: "/".into() }).await;
     sync.await.unwrap();
     let event = watch.next().await.unwrap();
     assert_eq!((event.kind, event.path.as_str()), (EventKind::Resynced, "/a"));

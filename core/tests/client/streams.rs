@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-use menagerie_core::client::{Client, Connect, Connecting, Duplex};
+use menagerie_core::client::{Client, Connect, ConnectFuture, Duplex};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, HostPort};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -29,7 +29,7 @@ struct BufferingStream {
 }
 
 impl Connect for BufferingConnector {
-    fn connect(&self, host: HostPort) -> Connecting {
+    fn connect(&self, host: HostPort) -> ConnectFuture {
         self.attempts.lock().unwrap().push(host.to_string());
         let fails = self.fails.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
         let server = self.server;

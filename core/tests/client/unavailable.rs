@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use menagerie_core::client::{Client, Connect, ConnectFailure, Connecting, Duplex, State, UnavailableReason};
-use menagerie_core::wire::jute::{Decode, Reader};
+use menagerie_core::client::{Client, Connect, ConnectFailure, ConnectFuture, Duplex, State, UnavailableReason};
+use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
 use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -28,7 +28,7 @@ const NO_NODE: i32 = -101;
 
 /// The state of the fake service, as its clients observe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ServiceState {
+struct FakeServiceState {
     is_up: bool,
     /// The last zxid that the servers have.
     zxid: i64,
@@ -37,14 +37,14 @@ struct ServiceState {
     has_znodes: bool,
 }
 
-const HEALTHY: ServiceState = ServiceState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
+const HEALTHY: FakeServiceState = FakeServiceState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
 
 /// A connector that simulates all servers of the service.
 #[derive(Debug)]
-struct FakeServers(watch::Sender<ServiceState>);
+struct FakeServers(watch::Sender<FakeServiceState>);
 
 impl Connect for FakeServers {
-    fn connect(&self, _host: HostPort) -> Connecting {
+    fn connect(&self, _host: HostPort) -> ConnectFuture {
         let service = self.0.subscribe();
         Box::pin(async {
             if !service.borrow().is_up {
@@ -58,12 +58,12 @@ impl Connect for FakeServers {
 }
 
 impl FakeServers {
-    fn start(service: ServiceState) -> Arc<Self> {
+    fn start(service: FakeServiceState) -> Arc<Self> {
         Arc::new(FakeServers(watch::Sender::new(service)))
     }
 
     /// Changes the service's state and drops all connections.
-    fn set_state(&self, service: ServiceState) {
+    fn set_state(&self, service: FakeServiceState) {
         self.0.send_replace(service);
     }
 
@@ -74,7 +74,7 @@ impl FakeServers {
 }
 
 /// Serves one connection until the service's state changes.
-async fn serve(mut changes: watch::Receiver<ServiceState>, stream: DuplexStream) {
+async fn serve(mut changes: watch::Receiver<FakeServiceState>, stream: DuplexStream) {
     let service = *changes.borrow_and_update();
     tokio::select! {
         _ = changes.changed() => {}
@@ -82,7 +82,7 @@ async fn serve(mut changes: watch::Receiver<ServiceState>, stream: DuplexStream)
     }
 }
 
-async fn answer(service: ServiceState, mut stream: DuplexStream) {
+async fn answer(service: FakeServiceState, mut stream: DuplexStream) {
     let mut first = [0; 4];
     if stream.read_exact(&mut first).await.is_err() {
         return;
@@ -101,7 +101,7 @@ async fn answer(service: ServiceState, mut stream: DuplexStream) {
     }
     connection.grant_as(service.session, TIMEOUT.as_millis() as i32, false).await;
     while let Some(frame) = connection.frame().await {
-        let mut reader = Reader::new(&frame);
+        let mut reader = JuteReader::new(&frame);
         let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
         if xid == xid::PING || op == OpCode::CloseSession.code() {
             connection.reply(xid, service.zxid, 0, &[]).await;
@@ -134,13 +134,18 @@ async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::
 async fn outage_is_logged_periodically_until_the_client_reconnects() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
-    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
     let wait_label = client.label_wait("lock /jobs");
     let call = client.exists("/a");
     tokio::time::sleep(TIMEOUT).await;
     let logged = warnings(&lines);
     assert_eq!(logged.len(), 1, "{logged:?}");
-    let parts = ["cannot connect to any server", "one:1: connection refused; ", "calls=1", "waiting=\"lock /jobs\""];
+    let parts = [
+        "cannot connect to any server",
+        "one:1: connection refused; ",
+        "queued_requests=1",
+        "waiting_for=\"lock /jobs\"",
+    ];
     assert!(parts.iter().all(|part| logged[0].contains(part)), "{logged:?}");
     let Some(UnavailableReason::NoServer { since: Some(since), hosts, .. }) = client.unavailable_reason() else {
         unreachable!()
@@ -159,24 +164,25 @@ async fn outage_is_logged_periodically_until_the_client_reconnects() {
     assert_eq!(client.unavailable_reason(), None);
 }
 
-/// The servers restarted empty or from a backup. They close the connection without a response if the client has seen a
-/// higher zxid.
+/// Checks that the client reports servers that restarted empty or from a backup. Such servers close the connection
+/// without a response, because the client has seen a higher zxid.
 #[tokio::test(start_paused = true)]
 async fn servers_behind_the_client_are_reported() {
     for zxid in [0x0, 0x56] {
         let servers = FakeServers::start(HEALTHY);
         let (client, lines, _guard) = connected(&servers).await;
-        servers.set_state(ServiceState { zxid, session: 8, ..HEALTHY });
+        servers.set_state(FakeServiceState { zxid, session: 8, ..HEALTHY });
         tokio::time::sleep(TIMEOUT).await;
         let logged = warnings(&lines);
         let older = format!("one:1: the server is behind this client: its last zxid is 0x{zxid:x}");
-        assert!(logged.len() == 1 && logged[0].contains(&older) && logged[0].contains("seen=0x57"), "{logged:?}");
+        assert!(logged.len() == 1 && logged[0].contains(&older), "{logged:?}");
+        assert!(logged[0].contains("last_seen_zxid=0x57"), "{logged:?}");
         assert!(client.unavailable_reason().unwrap().to_string().contains(&older));
         let other = client.reopen().await.unwrap();
         assert_eq!((other.session_id(), client.state()), (8, State::Suspended));
 
         // Once the servers' zxid has passed the client's, they report the unknown session as expired.
-        servers.set_state(ServiceState { zxid: 0x60, session: 8, ..HEALTHY });
+        servers.set_state(FakeServiceState { zxid: 0x60, session: 8, ..HEALTHY });
         client.states().wait_for(State::is_final).await;
         assert!(
             matches!(client.unavailable_reason(), Some(UnavailableReason::Expired { is_early: false, .. })),
@@ -186,21 +192,21 @@ async fn servers_behind_the_client_are_reported() {
     }
 }
 
-/// The ensemble lost its data and has since started a new epoch. Its zxids are higher than the client's, but it has no
-/// record of the session.
+/// Checks that the client reports possible data loss when its session ends before the timeout. Here the ensemble lost
+/// its data and started a new epoch, so its zxids are higher than the client's but it has no record of the session.
 #[tokio::test(start_paused = true)]
 async fn early_session_expiry_is_reported_as_possible_data_loss() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
-    servers.set_state(ServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
+    servers.set_state(FakeServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
     assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
     let logged = warnings(&lines);
     assert!(
         logged.len() == 1 && logged[0].contains("before its timeout") && logged[0].contains("lost their data"),
         "{logged:?}"
     );
-    let obstacle = client.unavailable_reason().unwrap();
-    assert!(matches!(obstacle, UnavailableReason::Expired { is_early: true, .. }), "{obstacle:?}");
+    let reason = client.unavailable_reason().unwrap();
+    assert!(matches!(reason, UnavailableReason::Expired { is_early: true, .. }), "{reason:?}");
 }
 
 /// Regression test: with a missing chroot, every request failed with `NONODE` and nothing pointed to the connect
@@ -209,7 +215,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
 async fn missing_chroot_is_reported() {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let servers = FakeServers::start(ServiceState { has_znodes: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeServiceState { has_znodes: false, ..HEALTHY });
     let client = servers.client("one:1,two:2/app").await;
     let error = client.get_data("/a").await.unwrap_err();
     assert!(error.is_no_node());
@@ -233,7 +239,7 @@ async fn missing_chroot_is_reported() {
 /// Regression test: a program started without a server got no error for 15 s, its session timeout.
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {
-    let servers = FakeServers::start(ServiceState { is_up: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
     let connector = Arc::clone(&servers) as Arc<dyn Connect>;
     // A duplicate host must not delay the error.
     let builder = Client::builder().hosts("one:1,two:2,two:2").connector(connector).seed(1);
@@ -255,7 +261,7 @@ async fn a_refused_connection_is_reported_at_once() {
 async fn established_client_keeps_retrying_refused_connections() {
     let servers = FakeServers::start(HEALTHY);
     let client = servers.client("one:1").await;
-    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
     let session = client.session().unwrap();
     let connector = Arc::clone(&servers) as Arc<dyn Connect>;
     let resuming = Client::builder().hosts("one:1").connector(connector).resume(session).connect();
@@ -268,7 +274,7 @@ async fn established_client_keeps_retrying_refused_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn connect_timeout_and_close_errors_include_the_cause() {
-    let servers = FakeServers::start(ServiceState { is_up: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
     let connector = Arc::clone(&servers) as Arc<dyn Connect>;
     let builder = Client::builder().hosts("one:1").connector(connector).wait_for_servers();
     let error = builder.connect().await.unwrap_err();
@@ -278,7 +284,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 
     servers.set_state(HEALTHY);
     let (client, _lines, _guard) = connected(&servers).await;
-    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
     let error = client.close().await.unwrap_err().to_string();
     assert!(error.contains("connection refused"), "{error}");
 }

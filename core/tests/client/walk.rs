@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::task::{Context, Waker};
 
-use menagerie_core::client::Walk;
+use menagerie_core::client::TreeWalk;
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{GetChildren2Response, PathRequest};
 use menagerie_core::wire::{OpCode, Stat};
@@ -14,14 +14,14 @@ use menagerie_core::wire::{OpCode, Stat};
 use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT};
 
 /// The child names of each znode, by path. A path that is not a key does not exist.
-type Tree = BTreeMap<String, Vec<String>>;
+type ChildrenByPath = BTreeMap<String, Vec<String>>;
 
-fn tree(nodes: &[(&str, &[&str])]) -> Tree {
+fn tree(nodes: &[(&str, &[&str])]) -> ChildrenByPath {
     nodes.iter().map(|(path, names)| ((*path).into(), names.iter().map(|name| (*name).into()).collect())).collect()
 }
 
 /// Answers one `getChildren2` request and returns its path.
-async fn answer_one(connection: &mut ScriptedConnection, tree: &Tree) -> String {
+async fn answer_one(connection: &mut ScriptedConnection, tree: &ChildrenByPath) -> String {
     let request = connection.expect(OpCode::GetChildren2).await;
     let path = PathRequest::from_bytes(&request.record).unwrap().path;
     match tree.get(&path) {
@@ -35,7 +35,7 @@ async fn answer_one(connection: &mut ScriptedConnection, tree: &Tree) -> String 
 }
 
 /// Spawns a task that answers requests until the connection closes.
-fn serve(mut connection: ScriptedConnection, tree: Tree) {
+fn serve(mut connection: ScriptedConnection, tree: ChildrenByPath) {
     tokio::spawn(async move {
         loop {
             answer_one(&mut connection, &tree).await;
@@ -44,7 +44,7 @@ fn serve(mut connection: ScriptedConnection, tree: Tree) {
 }
 
 /// Runs the walk to completion and returns one line per visited znode or error.
-async fn lines_of(mut walk: Walk) -> Vec<String> {
+async fn lines_of(mut walk: TreeWalk) -> Vec<String> {
     let mut lines = Vec::new();
     while let Some(item) = tokio::time::timeout(TEST_TIMEOUT, walk.next()).await.unwrap() {
         lines.push(match item {
@@ -83,7 +83,7 @@ async fn requests_in_flight_are_bounded() {
     let server = ScriptedServer::start().await;
     let (client, mut connection) = server.connect().await;
     let names: Vec<String> = (0..1000).map(|n| format!("{n:04}")).collect();
-    let mut tree: Tree = names.iter().map(|name| (format!("/{name}"), Vec::new())).collect();
+    let mut tree: ChildrenByPath = names.iter().map(|name| (format!("/{name}"), Vec::new())).collect();
     tree.insert("/".into(), names);
     let mut walk = client.walk("/");
     let (root, _) = tokio::join!(walk.next(), answer_one(&mut connection, &tree));
@@ -104,7 +104,7 @@ async fn requests_in_flight_are_bounded() {
 }
 
 /// Polls the walk once and returns whether it is pending.
-fn is_pending(walk: &mut Walk) -> bool {
+fn is_pending(walk: &mut TreeWalk) -> bool {
     let next = std::pin::pin!(walk.next());
     next.poll(&mut Context::from_waker(Waker::noop())).is_pending()
 }

@@ -8,12 +8,12 @@ const SAME_ORIGIN: &str = "Host: localhost\r\nOrigin: http://localhost\r\n";
 const ANN_LOGIN: &str = "scheme=digest&user=ann&password=secret";
 
 /// Logs in with `form`. Returns the request headers with the login cookie, and the CSRF token as a form field.
-fn log_in(site: &ConsoleServer, form: &str) -> (String, String) {
+fn log_in(console: &ConsoleServer, form: &str) -> (String, String) {
     let between = |text: &str, from, to| text.split_once(from).unwrap().1.split_once(to).unwrap().0.to_owned();
-    let response = site.send("POST", "login", SAME_ORIGIN, form);
+    let response = console.send("POST", "login", SAME_ORIGIN, form);
     assert!(response.contains("; HttpOnly; SameSite=Strict"), "{response}");
     let headers = format!("{SAME_ORIGIN}Cookie: {}\r\n", between(&response, "set-cookie: ", ';'));
-    let token = between(&site.send("GET", "", &headers, ""), "name=\"token\" value=\"", '"');
+    let token = between(&console.send("GET", "", &headers, ""), "name=\"token\" value=\"", '"');
     (headers, format!("token={}", token.replace('+', "%2B")))
 }
 
@@ -24,8 +24,8 @@ fn assert_response(response: &str, status: &str, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_page_leaks_data_protected_by_an_acl() {
-    let site = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true").await;
-    let client = site.client().await;
+    let console = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true").await;
+    let client = console.client().await;
     create_with_parents(&client, "/private", "hidden", owned_by_ann(None)).await;
     create_with_parents(&client, "/public", "", owned_by_ann(Some(Perms::READ))).await;
     create_with_parents(
@@ -36,9 +36,9 @@ async fn no_page_leaks_data_protected_by_an_acl() {
     )
     .await;
     let _watch = client.exists_and_watch("/private/hidden-too").await.unwrap();
-    let (ann, bob) = (log_in(&site, ANN_LOGIN).0, log_in(&site, "scheme=digest&user=ann&password=wrong").0);
+    let (ann, bob) = (log_in(&console, ANN_LOGIN).0, log_in(&console, "scheme=digest&user=ann&password=wrong").0);
     let shows = |page: &str, headers: &str, secret: &str| {
-        let response = site.send("GET", page, headers, "");
+        let response = console.send("GET", page, headers, "");
         response.contains(&format!(">{secret}"))
             || response.contains(&format!("/{secret}"))
             || response.ends_with(secret)
@@ -54,46 +54,46 @@ async fn no_page_leaks_data_protected_by_an_acl() {
         );
     }
     for page in ["edit?path=/private", "recipe?path=/private"] {
-        assert_response(&site.send("GET", page, &bob, ""), "403", "does not let you read it");
+        assert_response(&console.send("GET", page, &bob, ""), "403", "does not let you read it");
     }
     for page in ["tree?path=/public", "acl?path=/public", "create?path=/public"] {
-        assert!(!site.send("GET", page, &bob, "").contains(&digest_id("ann:secret")), "{page}");
+        assert!(!console.send("GET", page, &bob, "").contains(&digest_id("ann:secret")), "{page}");
     }
     // ACLs are not inherited, so a readable znode under an unreadable parent is shown, as it is to any client.
-    assert_response(&site.send("GET", "recipes?path=/private/hidden", SAME_ORIGIN, ""), "200", "1 holding");
-    site.server.stop().await;
+    assert_response(&console.send("GET", "recipes?path=/private/hidden", SAME_ORIGIN, ""), "200", "1 holding");
+    console.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_super_user_sees_sessions_and_watches_unless_whitelisted() {
-    let site = ConsoleServer::start("").await;
-    let client = site.client().await;
+    let console = ConsoleServer::start("").await;
+    let client = console.client().await;
     let _watch = client.exists_and_watch("/zookeeper").await.unwrap();
-    let (ops, ann) = (log_in(&site, "scheme=sasl&user=ops&password=right").0, log_in(&site, ANN_LOGIN).0);
+    let (ops, ann) = (log_in(&console, "scheme=sasl&user=ops&password=right").0, log_in(&console, ANN_LOGIN).0);
     let only_ops_sees = |page: &str, text: &str| {
-        [&ops, &ann].map(|headers| site.send("GET", page, headers, "").contains(text)) == [true, false]
+        [&ops, &ann].map(|headers| console.send("GET", page, headers, "").contains(text)) == [true, false]
     };
     let id = format!("{:#x}", client.session_id());
     let session = format!("session?id={id}");
     assert!(only_ops_sees("sessions", &id) && only_ops_sees("tree?path=/zookeeper", &id));
     assert!(only_ops_sees(&session, "127.0.0.1"));
     create_with_parents(&client, "/owned", "", CreateMode::Ephemeral).await;
-    assert_response(&site.send("GET", &session, &ann, ""), "200", "/owned");
+    assert_response(&console.send("GET", &session, &ann, ""), "200", "/owned");
     assert!(only_ops_sees(&session, "/zookeeper") && only_ops_sees(&session, "digest:ann"));
-    site.server.stop().await;
+    console.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_requires_login_csrf_token_and_same_origin() {
-    let site = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true\njute.maxbuffer=4096").await;
-    let client = site.client().await;
-    let (ann, token) = log_in(&site, ANN_LOGIN);
+    let console = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true\njute.maxbuffer=4096").await;
+    let client = console.client().await;
+    let (ann, token) = log_in(&console, ANN_LOGIN);
     let create = |headers: &str, more: &str| {
-        site.send("POST", "create", headers, &format!("name=new&acl=world:anyone:r&{more}"))
+        console.send("POST", "create", headers, &format!("name=new&acl=world:anyone:r&{more}"))
     };
     assert_response(&create(SAME_ORIGIN, &token), "403", "Log in first");
     assert_response(&create(&ann, ""), "403", "did not come from the console");
-    assert_response(&create(&ann, &log_in(&site, ANN_LOGIN).1), "403", "did not come from the console");
+    assert_response(&create(&ann, &log_in(&console, ANN_LOGIN).1), "403", "did not come from the console");
     assert_response(
         &create(&ann.replace("//localhost", "//other.example"), &token),
         "403",
@@ -103,51 +103,51 @@ async fn write_requires_login_csrf_token_and_same_origin() {
     assert!(client.exists("/new").await.unwrap().is_none());
     assert_response(&create(&ann, &token), "303", "location: /console/tree?path=/new");
     // The temporary session that made the change has been closed.
-    assert_response(&site.send("GET", "sessions", SAME_ORIGIN, ""), "200", "Sessions <small>1<");
-    assert_response(&site.send("POST", "logout", &ann, &token), "303", "Max-Age=0");
+    assert_response(&console.send("GET", "sessions", SAME_ORIGIN, ""), "200", "Sessions <small>1<");
+    assert_response(&console.send("POST", "logout", &ann, &token), "303", "Max-Age=0");
     assert_response(&create(&ann, &token), "403", "Log in first");
-    site.server.stop().await;
+    console.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_is_read_only_by_default_even_for_the_super_user() {
-    let site = ConsoleServer::start("").await;
-    let client = site.client().await;
+    let console = ConsoleServer::start("").await;
+    let client = console.client().await;
     create_with_parents(&client, "/private", "kept", owned_by_ann(None)).await;
     assert_response(
-        &site.send("POST", "login", SAME_ORIGIN, "scheme=sasl&user=ops&password=wrong"),
+        &console.send("POST", "login", SAME_ORIGIN, "scheme=sasl&user=ops&password=wrong"),
         "403",
         "password is wrong",
     );
-    let (ops, token) = log_in(&site, "scheme=sasl&user=ops&password=right");
+    let (ops, token) = log_in(&console, "scheme=sasl&user=ops&password=right");
     assert_response(
-        &site.send("POST", "delete", &ops, &format!("{token}&path=/private&version=0")),
+        &console.send("POST", "delete", &ops, &format!("{token}&path=/private&version=0")),
         "403",
         "console.writable",
     );
-    assert_response(&site.send("GET", "tree?path=/private", &ops, ""), "200", "kept");
-    site.server.stop().await;
+    assert_response(&console.send("GET", "tree?path=/private", &ops, ""), "200", "kept");
+    console.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_rejects_unknown_hosts_and_enforces_required_auth() {
-    let site =
+    let console =
         ConsoleServer::start("console.hosts=zk.example\nenforce.auth.enabled=true\nenforce.auth.schemes=digest").await;
     for (host, status) in [("ZK.example:80", "200"), ("[::1]:80", "200"), ("other.example", "421")] {
-        assert_response(&site.send("GET", "login", &format!("Host: {host}\r\n"), ""), status, "default-src 'none'");
+        assert_response(&console.send("GET", "login", &format!("Host: {host}\r\n"), ""), status, "default-src 'none'");
     }
-    let (ann, _) = log_in(&site, ANN_LOGIN);
+    let (ann, _) = log_in(&console, ANN_LOGIN);
     for page in ["", "tree", "download", "recipes", "usage"] {
-        assert_response(&site.send("GET", page, SAME_ORIGIN, ""), "403", "Log in first");
-        assert_response(&site.send("GET", page, &ann, ""), "200", "");
+        assert_response(&console.send("GET", page, SAME_ORIGIN, ""), "403", "Log in first");
+        assert_response(&console.send("GET", page, &ann, ""), "200", "");
     }
     assert_response(
-        &site.send("POST", "login", SAME_ORIGIN, &format!("{ANN_LOGIN}&next=http://other.example")),
+        &console.send("POST", "login", SAME_ORIGIN, &format!("{ANN_LOGIN}&next=http://other.example")),
         "303",
         "location: /console/\r",
     );
-    site.server.stop().await;
-    let site = ConsoleServer::start("console.enabled=false").await;
-    assert_response(&site.send("GET", "", SAME_ORIGIN, ""), "404", "");
-    site.server.stop().await;
+    console.server.stop().await;
+    let console = ConsoleServer::start("console.enabled=false").await;
+    assert_response(&console.send("GET", "", SAME_ORIGIN, ""), "404", "");
+    console.server.stop().await;
 }

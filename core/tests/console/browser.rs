@@ -14,11 +14,13 @@ use super::TEST_TIMEOUT;
 
 /// The shell command that starts Chromium, which reads commands from file descriptor 3 and replies on 4. The sandbox is
 /// disabled because it does not work as root; the browser opens only the console's pages.
-const LAUNCH_COMMAND: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run --no-proxy-server \
-                     --disable-background-networking --disable-component-update --disable-extensions --hide-scrollbars \
-                     --enable-automation --remote-debugging-pipe --user-data-dir=\"$0\" about:blank 3<&0 4>&1 </dev/null >/dev/null";
+const LAUNCH_COMMAND: &str = "exec chromium --headless --no-sandbox --disable-gpu \
+    --disable-dev-shm-usage --no-first-run --no-proxy-server \
+    --disable-background-networking --disable-component-update --disable-extensions --hide-scrollbars \
+    --enable-automation --remote-debugging-pipe \
+    --user-data-dir=\"$0\" about:blank 3<&0 4>&1 </dev/null >/dev/null";
 
-pub(super) struct Browser {
+pub(super) struct HeadlessBrowser {
     process: Child,
     messages: Receiver<Value>,
     session: Option<Value>,
@@ -28,7 +30,7 @@ pub(super) struct Browser {
     _profile: tempfile::TempDir,
 }
 
-impl Browser {
+impl HeadlessBrowser {
     /// Starts Chromium. Returns `None` if it is not installed, in which case the test is skipped.
     pub(super) fn start() -> Option<Self> {
         if !Command::new("chromium").arg("--version").output().is_ok_and(|output| output.status.success()) {
@@ -47,7 +49,7 @@ impl Browser {
                 .try_for_each(|message| sender.send(message))
         });
         let mut browser =
-            Browser { process, messages, session: None, calls: 0, page_errors: Vec::new(), _profile: profile };
+            HeadlessBrowser { process, messages, session: None, calls: 0, page_errors: Vec::new(), _profile: profile };
         let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }));
         let attached =
             browser.call("Target.attachToTarget", &json!({ "targetId": target["targetId"], "flatten": true }));
@@ -175,7 +177,7 @@ impl Browser {
     }
 }
 
-impl Drop for Browser {
+impl Drop for HeadlessBrowser {
     /// Closes the pipe, which makes Chromium and all its child processes exit.
     fn drop(&mut self) {
         drop(self.process.stdin.take());

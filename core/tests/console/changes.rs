@@ -3,10 +3,10 @@
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, Perms};
 
-use super::browser::Browser;
+use super::browser::HeadlessBrowser;
 use super::fixture::{ConsoleServer, create_with_parents, owned_by_ann};
 
-pub(super) fn log_in(browser: &mut Browser, user: &str) {
+pub(super) fn log_in(browser: &mut HeadlessBrowser, user: &str) {
     for (field, value) in [("scheme", "digest"), ("user", user), ("password", "secret")] {
         browser.fill(field, value);
     }
@@ -15,11 +15,11 @@ pub(super) fn log_in(browser: &mut Browser, user: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_authorized_users_can_write() {
-    let Some(browser) = &mut Browser::start() else { return };
-    let site = ConsoleServer::start("console.writable=true").await;
-    let client = site.client().await;
+    let Some(browser) = &mut HeadlessBrowser::start() else { return };
+    let console = ConsoleServer::start("console.writable=true").await;
+    let client = console.client().await;
     create_with_parents(&client, "/limits", "rate=10", owned_by_ann(Some(Perms::READ))).await;
-    browser.open(&site.url("tree?path=/limits"));
+    browser.open(&console.url("tree?path=/limits"));
     browser.click("Log in");
     log_in(browser, "bob");
     browser.click("Edit data");
@@ -32,15 +32,15 @@ async fn only_authorized_users_can_write() {
 
     create_with_parents(&client, "/private", "", owned_by_ann(None)).await;
     browser.click("Log out");
-    browser.open(&site.url("tree?path=/private"));
+    browser.open(&console.url("tree?path=/private"));
     browser.wait_for_text(&["does not let you read it"]);
     browser.check_page("login");
     log_in(browser, "ann");
     create_edit_and_delete(browser, &client).await;
-    site.server.stop().await;
+    console.server.stop().await;
 }
 
-async fn create_edit_and_delete(browser: &mut Browser, client: &Client) {
+async fn create_edit_and_delete(browser: &mut HeadlessBrowser, client: &Client) {
     let path = "/private/a <b> & ü?";
     browser.click("New child");
     browser.fill("name", "a <b> & ü?");

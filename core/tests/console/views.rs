@@ -8,13 +8,13 @@ use menagerie_core::embedded::port;
 use menagerie_core::wire::AddWatchMode;
 use menagerie_core::wire::CreateMode::{Ephemeral, EphemeralSequential, Persistent, PersistentSequential};
 
-use super::browser::Browser;
+use super::browser::HeadlessBrowser;
 use super::changes::log_in;
 use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents, owned_by_ann};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_view_works_on_a_large_tree() {
-    let Some(browser) = &mut Browser::start() else { return };
+    let Some(browser) = &mut HeadlessBrowser::start() else { return };
     let console = ConsoleServer::start("snapCount=1000000\n4lw.commands.whitelist=cons,wchc,wchp").await;
     let (client, holder) = (console.client().await, console.client().await);
     create_recipe_layouts(&holder).await;
@@ -23,7 +23,7 @@ async fn every_view_works_on_a_large_tree() {
     browser.wait_for_text(&["standalone", "Sessions 2"]);
     browser.check_page("server");
     check_tree_view(browser);
-    data(browser);
+    check_data_view(browser);
     check_sessions_view(browser, &holder).await;
     browser.press_and_navigate("5");
     browser.wait_for_text(&[
@@ -44,7 +44,8 @@ async fn every_view_works_on_a_large_tree() {
     console.server.stop().await;
     browser.wait_for_text(&["Offline", "The server does not answer"]);
     browser.check_page("offline");
-    let inline = "document.head.append(Object.assign(document.createElement('script'), { text: 'window.ran = 1' })); !window.ran";
+    let inline = "document.head.append(Object.assign(document.createElement('script'), { text: 'window.ran = \
+        1' })); !window.ran";
     assert_eq!(browser.eval(inline), true, "the CSP must block inline scripts");
 }
 
@@ -92,7 +93,7 @@ async fn create_large_subtrees(client: &Client, holder: &Client) {
     }
 }
 
-fn check_tree_view(browser: &mut Browser) {
+fn check_tree_view(browser: &mut HeadlessBrowser) {
     browser.click("Tree");
     browser.check_page("tree");
     browser.click("events");
@@ -110,7 +111,7 @@ fn check_tree_view(browser: &mut Browser) {
     browser.wait_for_text(&["events/event-123401", "shipped"]);
 }
 
-fn data(browser: &mut Browser) {
+fn check_data_view(browser: &mut HeadlessBrowser) {
     browser.press_and_navigate("g/config/search\r");
     browser.wait_for_text(&["gzip, unpacked", r#"{ "replicas": 3, "regions": ["#, "world:anyone cdrwa"]);
     browser.check_page("json");
@@ -123,7 +124,7 @@ fn data(browser: &mut Browser) {
     browser.wait_for_text(&["secrets no access"]);
 }
 
-async fn check_sessions_view(browser: &mut Browser, holder: &Client) {
+async fn check_sessions_view(browser: &mut HeadlessBrowser, holder: &Client) {
     let session = format!("{:#x}", holder.session_id());
     let _watch = holder.watch("/config", AddWatchMode::PersistentRecursive).await.unwrap();
     browser.wait_for_text(&["Watchers", &session]);
@@ -135,7 +136,7 @@ async fn check_sessions_view(browser: &mut Browser, holder: &Client) {
     browser.check_page("session");
 }
 
-async fn check_recipes_view(browser: &mut Browser, holder: &Client) {
+async fn check_recipes_view(browser: &mut HeadlessBrowser, holder: &Client) {
     browser.click("Recipes");
     browser.wait_for_text(&[
         "/apps/batch double barrier 1 present",
@@ -168,7 +169,7 @@ async fn check_recipes_view(browser: &mut Browser, holder: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_console_shows_the_ensemble_and_remote_clients_and_can_write() {
-    let Some(browser) = &mut Browser::start() else { return };
+    let Some(browser) = &mut HeadlessBrowser::start() else { return };
     let free = || port::free().unwrap();
     let members =
         [1, 2, 3].map(|id| format!("server.{id}=127.0.0.1:{}:{};127.0.0.1:{}\n", free(), free(), free())).concat();

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_core::embedded::{Builder, Server};
+use menagerie_core::embedded::{Server, ServerBuilder};
 
 /// Returns the session timeouts negotiated for a very short and a very long requested timeout.
-async fn bounds(builder: Builder) -> (Duration, Duration) {
+async fn bounds(builder: ServerBuilder) -> (Duration, Duration) {
     let server = builder.start().await.unwrap();
     let mut granted = Vec::new();
     for requested in [Duration::from_millis(1), Duration::from_secs(1_000_000)] {

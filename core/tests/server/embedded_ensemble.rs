@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Ensemble;
-use menagerie_core::server::Role;
+use menagerie_core::server::ZabRole;
 use menagerie_core::wire::CreateMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -35,8 +35,8 @@ async fn write(client: &Client, path: &str) {
 /// Returns the member's current epoch, or 0 if it is stopped or in leader election.
 fn epoch(ensemble: &Ensemble, id: i64) -> u32 {
     match ensemble.role(id) {
-        Some(Role::Leading { epoch } | Role::Following { epoch, .. } | Role::Observing { epoch, .. }) => epoch,
-        Some(Role::Looking) | None => 0,
+        Some(ZabRole::Leading { epoch } | ZabRole::Following { epoch, .. } | ZabRole::Observing { epoch, .. }) => epoch,
+        Some(ZabRole::Looking) | None => 0,
     }
 }
 
@@ -104,7 +104,7 @@ async fn paused_leader_is_replaced_and_rejoins_after_resuming() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_observer_serves_and_does_not_vote() {
     let mut ensemble = Ensemble::builder(3).observers(1).start().await.unwrap();
-    assert!(matches!(ensemble.role(4), Some(Role::Observing { .. })));
+    assert!(matches!(ensemble.role(4), Some(ZabRole::Observing { .. })));
     let client = client(ensemble.address(4).unwrap().to_string()).await;
     write(&client, "/through-an-observer").await;
     let leader = ensemble.leader().await;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathRequest,
-    PathVersion, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
+    PathVersionRequest, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,10 +30,10 @@ impl RawConnection {
     async fn connect(server: &Server, request: ConnectRequest) -> RawConnection {
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
         stream.write_all(&frame::encode(&request)).await.unwrap();
-        let mut wire = RawConnection { stream, input: BytesMut::new(), session: ConnectResponse::default() };
-        let answer = wire.next().await.unwrap();
-        wire.session = ConnectResponse::from_bytes(&answer).unwrap();
-        wire
+        let mut connection = RawConnection { stream, input: BytesMut::new(), session: ConnectResponse::default() };
+        let answer = connection.next().await.unwrap();
+        connection.session = ConnectResponse::from_bytes(&answer).unwrap();
+        connection
     }
 
     async fn open(server: &Server) -> RawConnection {
@@ -56,7 +56,7 @@ impl RawConnection {
 
     async fn reply(&mut self) -> (ReplyHeader, Bytes) {
         let frame = self.next().await.unwrap();
-        let mut reader = Reader::new(&frame);
+        let mut reader = JuteReader::new(&frame);
         (ReplyHeader::decode(&mut reader).unwrap(), reader.rest())
     }
 
@@ -104,8 +104,8 @@ async fn old_clients_get_a_response_without_the_read_only_byte() {
 #[tokio::test]
 async fn abandoned_connection_does_not_take_over_the_session() {
     let server = Server::start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
-    let ConnectResponse { session_id, password, .. } = wire.session.clone();
+    let mut connection = RawConnection::open(&server).await;
+    let ConnectResponse { session_id, password, .. } = connection.session.clone();
     let resume = ConnectRequest { timeout_ms: 10_000, session_id, password, ..ConnectRequest::default() };
     for xid in 1..5 {
         // The server runs on this thread, so it sees this connection only after it has been closed.
@@ -114,8 +114,8 @@ async fn abandoned_connection_does_not_take_over_the_session() {
         drop(abandoned);
         // Once a later connection is served, the abandoned one has been processed.
         RawConnection::open(&server).await;
-        wire.send(&[get(xid, "/", false)]).await;
-        assert_eq!(wire.reply().await.0.xid, xid);
+        connection.send(&[get(xid, "/", false)]).await;
+        assert_eq!(connection.reply().await.0.xid, xid);
     }
     server.stop().await;
 }
@@ -136,16 +136,16 @@ async fn mntr_value(server: &Server, name: &str) -> u64 {
 #[tokio::test]
 async fn a_pipelined_read_sees_the_write_before_it() {
     let server = Server::start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
+    let mut connection = RawConnection::open(&server).await;
     let syncs_before = mntr_value(&server, "zk_cnt_fsynctime").await;
     let mut requests = vec![create(1, "/a", 0)];
     for round in 0..50 {
         requests.push(set(2 + 2 * round, "/a", b"new"));
         requests.push(get(3 + 2 * round, "/a", false));
     }
-    wire.send(&requests).await;
+    connection.send(&requests).await;
     for expected in 1..=101 {
-        let (header, body) = wire.reply().await;
+        let (header, body) = connection.reply().await;
         assert_eq!((header.xid, header.err), (expected, 0));
         if expected > 2 && expected % 2 == 1 {
             let reply = GetDataResponse::from_bytes(&body).unwrap();
@@ -194,17 +194,18 @@ async fn watch_event_precedes_any_reply_that_reflects_the_change() {
 #[tokio::test]
 async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
     let server = Server::start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
-    wire.send(&[create(1, "/a", 0), get(2, "/a", false), request(3, OpCode::CreateSession, &0), create(4, "/b", 0)])
+    let mut connection = RawConnection::open(&server).await;
+    connection
+        .send(&[create(1, "/a", 0), get(2, "/a", false), request(3, OpCode::CreateSession, &0), create(4, "/b", 0)])
         .await;
     for expected in [(1, 0), (2, 0), (3, ErrorCode::Unimplemented.code())] {
-        let (header, _) = wire.reply().await;
+        let (header, _) = connection.reply().await;
         assert_eq!((header.xid, header.err), expected);
     }
-    assert_eq!(wire.next().await, None);
-    let mut wire = RawConnection::open(&server).await;
-    wire.send(&[get(1, "/b", false)]).await;
-    assert_eq!(wire.reply().await.0.err, ErrorCode::NoNode.code(), "later requests must not be executed");
+    assert_eq!(connection.next().await, None);
+    let mut connection = RawConnection::open(&server).await;
+    connection.send(&[get(1, "/b", false)]).await;
+    assert_eq!(connection.reply().await.0.err, ErrorCode::NoNode.code(), "later requests must not be executed");
     server.stop().await;
 }
 
@@ -212,18 +213,18 @@ async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
 #[tokio::test]
 async fn internal_opcodes_are_rejected_and_change_nothing() {
     let server = Server::start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
-    wire.send(&[create(1, "/a", 0)]).await;
-    assert_eq!(wire.reply().await.0.err, 0);
-    let first = PathVersion { path: "/a".into(), version: 0 };
+    let mut connection = RawConnection::open(&server).await;
+    connection.send(&[create(1, "/a", 0)]).await;
+    assert_eq!(connection.reply().await.0.err, 0);
+    let first = PathVersionRequest { path: "/a".into(), version: 0 };
     for op in [OpCode::Check, OpCode::DeleteContainer, OpCode::CreateSession, OpCode::Error] {
         let mut other = RawConnection::open(&server).await;
         other.send(&[request(1, op, &first)]).await;
         assert_eq!(other.reply().await.0.err, ErrorCode::Unimplemented.code(), "{op:?}");
         assert_eq!(other.next().await, None, "{op:?}");
     }
-    wire.send(&[get(2, "/a", false)]).await;
-    assert_eq!(wire.reply().await.0.err, 0);
+    connection.send(&[get(2, "/a", false)]).await;
+    assert_eq!(connection.reply().await.0.err, 0);
     server.stop().await;
 }
 
@@ -236,12 +237,12 @@ async fn watcher_gets_no_events_for_unreadable_znodes() {
     bob.send(&[request(xid::AUTH, OpCode::Auth, &auth)]).await;
     assert_eq!(bob.reply().await.0.err, 0);
     let watch = AddWatchRequest { path: "/".into(), mode: AddWatchMode::PersistentRecursive.code() };
-    for wire in [&mut bob, &mut stranger] {
-        wire.send(&[request(1, OpCode::AddWatch, &watch)]).await;
-        assert_eq!(wire.reply().await.0.err, 0);
+    for connection in [&mut bob, &mut stranger] {
+        connection.send(&[request(1, OpCode::AddWatch, &watch)]).await;
+        assert_eq!(connection.reply().await.0.err, 0);
     }
     let secret = CreateRequest { path: "/secret".into(), data: None, acl: Acl::creator_all(), flags: 0 };
-    let delete = request(4, OpCode::Delete, &PathVersion { path: "/secret".into(), version: -1 });
+    let delete = request(4, OpCode::Delete, &PathVersionRequest { path: "/secret".into(), version: -1 });
     let requests = [request(2, OpCode::Create, &secret), set(3, "/secret", b"1"), delete, create(5, "/open", 0)];
     bob.send(&requests).await;
     let (mut events, mut replies) = (Vec::new(), 0);
@@ -262,14 +263,14 @@ async fn watcher_gets_no_events_for_unreadable_znodes() {
 async fn acknowledged_writes_and_sessions_survive_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::builder().data_dir(directory.path()).snap_count(20).start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
+    let mut connection = RawConnection::open(&server).await;
     let requests: Vec<Bytes> = (1..=100).map(|xid| create(xid, "/n", 2)).collect();
-    wire.send(&requests).await;
-    wire.send(&[create(101, "/mine", 1)]).await;
+    connection.send(&requests).await;
+    connection.send(&[create(101, "/mine", 1)]).await;
     for _ in 0..101 {
-        assert_eq!(wire.reply().await.0.err, 0);
+        assert_eq!(connection.reply().await.0.err, 0);
     }
-    let session = wire.session.clone();
+    let session = connection.session.clone();
     server.stop().await;
     let server = Server::builder().data_dir(directory.path()).start().await.unwrap();
     let resume = ConnectRequest {
@@ -278,11 +279,11 @@ async fn acknowledged_writes_and_sessions_survive_a_restart() {
         password: session.password,
         ..ConnectRequest::default()
     };
-    let mut wire = RawConnection::connect(&server, resume).await;
-    assert_eq!(wire.session.session_id, session.session_id, "the session must survive the restart");
-    wire.send(&[get(1, "/n0000000099", false), get(2, "/mine", false), create(3, "/n", 2)]).await;
+    let mut connection = RawConnection::connect(&server, resume).await;
+    assert_eq!(connection.session.session_id, session.session_id, "the session must survive the restart");
+    connection.send(&[get(1, "/n0000000099", false), get(2, "/mine", false), create(3, "/n", 2)]).await;
     for _ in 0..3 {
-        assert_eq!(wire.reply().await.0.err, 0);
+        assert_eq!(connection.reply().await.0.err, 0);
     }
     server.stop().await;
 }
@@ -292,14 +293,14 @@ async fn malformed_frame_closes_only_its_own_connection() {
     let server = Server::start().await.unwrap();
     let mut healthy = RawConnection::open(&server).await;
     for hostile in [&[0xff, 0xff, 0xff, 0xff][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 2, 1, 2]] {
-        let mut wire = RawConnection::open(&server).await;
-        wire.send(&[Bytes::copy_from_slice(hostile)]).await;
-        assert_eq!(wire.next().await, None);
+        let mut connection = RawConnection::open(&server).await;
+        connection.send(&[Bytes::copy_from_slice(hostile)]).await;
+        assert_eq!(connection.next().await, None);
     }
-    let mut wire = RawConnection::open(&server).await;
-    wire.send(&[request(1, OpCode::CreateSession, &0)]).await;
-    assert_eq!(wire.reply().await.0.err, ErrorCode::Unimplemented.code());
-    assert_eq!(wire.next().await, None);
+    let mut connection = RawConnection::open(&server).await;
+    connection.send(&[request(1, OpCode::CreateSession, &0)]).await;
+    assert_eq!(connection.reply().await.0.err, ErrorCode::Unimplemented.code());
+    assert_eq!(connection.next().await, None);
     healthy.send(&[create(1, "/a", 0), request(2, OpCode::CloseSession, &Vec::<i32>::new())]).await;
     assert_eq!((healthy.reply().await.0.err, healthy.reply().await.0.xid), (0, 2));
     assert_eq!(healthy.next().await, None);
@@ -311,15 +312,15 @@ async fn malformed_frame_closes_only_its_own_connection() {
 #[tokio::test]
 async fn pipelined_large_reads_are_all_answered_in_order() {
     let server = Server::start().await.unwrap();
-    let mut wire = RawConnection::open(&server).await;
+    let mut connection = RawConnection::open(&server).await;
     let data = Some(Bytes::from(vec![7; 500_000]));
     let large = CreateRequest { path: "/large".into(), data, acl: Acl::open(), flags: 0 };
-    wire.send(&[request(1, OpCode::Create, &large)]).await;
-    wire.reply().await;
+    connection.send(&[request(1, OpCode::Create, &large)]).await;
+    connection.reply().await;
     let requests: Vec<Bytes> = (1..=60).map(|xid| get(xid, "/large", false)).collect();
-    wire.send(&requests).await;
+    connection.send(&requests).await;
     for expected in 1..=60 {
-        let (header, body) = wire.reply().await;
+        let (header, body) = connection.reply().await;
         assert_eq!((header.xid, body.len() > 500_000), (expected, true));
     }
     server.stop().await;

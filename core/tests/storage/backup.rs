@@ -11,7 +11,7 @@ use std::sync::Arc;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Backup, BackupError, Disk, LogOptions, MemDisk, RecoverOptions, RestoreOptions, TxnLog,
+    self, Backup, BackupError, Disk, MemDisk, RecoverOptions, RestoreOptions, TxnLog, TxnLogOptions,
 };
 use menagerie_core::wire::Zxid;
 
@@ -72,7 +72,7 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
         let (disk, mut old): (Arc<dyn Disk>, TxnHistory) = (Arc::new(mem.clone()), TxnHistory::new());
         backup(0).write(&mem, snapshots, false).unwrap();
         let mut log =
-            TxnLog::open(Arc::clone(&disk), logs, LogOptions { pre_alloc_bytes: 1024, ..LogOptions::default() });
+            TxnLog::open(Arc::clone(&disk), logs, TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() });
         for entry in (0..6).map(|at| (old.entry(&step(at)), old.zxid)) {
             log.append(entry.1, &entry.0).unwrap();
         }

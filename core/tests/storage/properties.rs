@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, NodeKind, SnapshotCursor, node_digest};
 use menagerie_core::storage::{
-    self, Disk, LogIterator, LogOptions, MemDisk, RecoverOptions, Recovered, TxnLog, recover, snapshot,
+    self, Disk, LogIterator, MemDisk, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, recover, snapshot,
 };
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnRecord};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
@@ -20,7 +20,7 @@ use proptest::prelude::*;
 use super::support::{DumpedNode, HistoryStep, TxnHistory, dump};
 
 const DIR: &str = "/data";
-const OPTIONS: LogOptions = LogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
+const OPTIONS: TxnLogOptions = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
 
 fn data() -> impl Strategy<Value = Option<Vec<u8>>> {
     proptest::option::of(vec(any::<u8>(), 0..20))
@@ -164,7 +164,7 @@ fn disk() -> (MemDisk, Arc<dyn Disk>) {
     (mem.clone(), Arc::new(mem))
 }
 
-fn restore(disk: &Arc<dyn Disk>) -> Recovered {
+fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
     recover(disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap()
 }
 
@@ -410,7 +410,7 @@ fn torn_record_in_an_earlier_log_file_is_corruption() {
 #[test]
 fn iterator_seeks_into_a_log_of_100_000_entries() {
     let (_, disk) = disk();
-    let options = LogOptions { force_sync: false, ..OPTIONS };
+    let options = TxnLogOptions { force_sync: false, ..OPTIONS };
     let mut log = TxnLog::open(disk.clone(), DIR, options);
     let mut history = TxnHistory::new();
     for _ in 0..100_000 {

@@ -16,11 +16,11 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::port;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    Disk, LogOptions, RealDisk, RecoverOptions, SnapshotPolicy, SnapshotTrigger, TxnLog, recover, snapshot,
+    Disk, RealDisk, RecoverOptions, SnapshotPolicy, SnapshotTrigger, TxnLog, TxnLogOptions, recover, snapshot,
 };
-use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathOnly, PathRequest, ReplyHeader, RequestHeader,
+    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathRecord, PathRequest, ReplyHeader, RequestHeader,
 };
 use menagerie_core::wire::{Acl, OpCode, Stat};
 
@@ -136,7 +136,7 @@ impl RawSession {
         request.extend_from_slice(body);
         self.send(&request).unwrap();
         let reply = self.receive().unwrap();
-        let mut reader = Reader::new(&reply);
+        let mut reader = JuteReader::new(&reply);
         let header = ReplyHeader::decode(&mut reader).unwrap();
         (header.err, reader.rest())
     }
@@ -146,7 +146,7 @@ impl RawSession {
         let (error, data) = self.call(OpCode::GetData, 1, &get.to_bytes());
         assert_eq!(error, 0, "getData {path}");
         let data = GetDataResponse::from_bytes(&data).unwrap();
-        let (error, acl) = self.call(OpCode::GetAcl, 2, &PathOnly { path: path.to_owned() }.to_bytes());
+        let (error, acl) = self.call(OpCode::GetAcl, 2, &PathRecord { path: path.to_owned() }.to_bytes());
         assert_eq!(error, 0, "getACL {path}");
         (data.data, data.stat, GetAclResponse::from_bytes(&acl).unwrap().acl)
     }
@@ -166,10 +166,11 @@ impl RawSession {
     }
 }
 
-/// Writes a history with every transaction type, rolling the log and taking fuzzy snapshots along the way.
+/// Writes a history of znode and session transactions, rolling the log and taking fuzzy snapshots along the way.
 fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnHistory {
     let mut history = TxnHistory::new();
-    let mut log = TxnLog::open(disk.clone(), dir, LogOptions { pre_alloc_bytes: 1 << 16, ..LogOptions::default() });
+    let mut log =
+        TxnLog::open(disk.clone(), dir, TxnLogOptions { pre_alloc_bytes: 1 << 16, ..TxnLogOptions::default() });
     let policy = SnapshotPolicy { max_txns: 100, ..SnapshotPolicy::default() };
     let mut trigger = SnapshotTrigger::new(policy, 7);
     let fresh = SnapshotCursor::new(&history.tree);
@@ -186,7 +187,7 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnHistory {
     };
     for _ in 0..450 {
         let bytes = next(&mut history, &mut log);
-        if trigger.record_sync(1, bytes, log.file_bytes()) != menagerie_core::storage::SnapshotDue::No {
+        if trigger.record_sync(1, bytes, log.file_bytes()) != menagerie_core::storage::SnapshotAction::No {
             log.roll().unwrap();
             let cursor = SnapshotCursor::new(&history.tree);
             let sessions = history.sessions.clone();
@@ -249,6 +250,6 @@ fn assert_serves(session: &mut RawSession, tree: &DataTree) {
         let expected = (node.data().map(Bytes::copy_from_slice), node.stat(), node.acl().to_vec());
         assert_eq!(session.read_node(&path), expected, "{path}");
     }
-    let count = session.call(OpCode::GetAllChildrenNumber, 3, &PathOnly { path: "/".into() }.to_bytes()).1;
+    let count = session.call(OpCode::GetAllChildrenNumber, 3, &PathRecord { path: "/".into() }.to_bytes()).1;
     assert_eq!(i32::from_bytes(&count).unwrap(), tree.descendants_count("/").unwrap() as i32);
 }

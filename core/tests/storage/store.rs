@@ -1,5 +1,5 @@
-//! Tests truncation, snapshot installation and epoch updates in `Store`, with a crash and a full disk injected at every
-//! disk operation. Some tests use files written by ZooKeeper.
+//! Tests truncation, snapshot installation and epoch updates in `DurableStore`, with a crash and a full disk injected
+//! at every disk operation. Some tests use files written by ZooKeeper.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "a test reads files")]
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    Disk, EpochFile, Error, LogOptions, MemDisk, RecoverOptions, Recovered, Store, StoreOptions, read_epochs,
-    receive_snapshot, recover, snapshot, snapshot_files,
+    Disk, DurableStore, EpochFile, Error, MemDisk, RecoverOptions, RecoveredData, StoreOptions, TxnLogOptions,
+    read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -35,7 +35,7 @@ struct StoreFixture {
     mem: MemDisk,
     disk: Arc<dyn Disk>,
     log_dir: &'static str,
-    store: Store,
+    store: DurableStore,
     /// The expected state after each transaction, indexed by zxid.
     states: Vec<StoreState>,
 }
@@ -65,7 +65,7 @@ impl StoreFixture {
         StoreFixture { mem, disk, log_dir, store, states }
     }
 
-    fn recover(&self) -> Result<Recovered, Error> {
+    fn recover(&self) -> Result<RecoveredData, Error> {
         recover(&self.disk, Path::new(SNAP), Path::new(self.log_dir), &RecoverOptions::default())
     }
 
@@ -87,10 +87,10 @@ impl StoreFixture {
     }
 }
 
-fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> Store {
-    let log = LogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
+fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> DurableStore {
+    let log = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
     let options = StoreOptions { log, recover: RecoverOptions::default() };
-    Store::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
+    DurableStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
 fn step(at: i64) -> HistoryStep {
@@ -107,7 +107,7 @@ fn state_of(history: &TxnHistory) -> StoreState {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &Recovered) -> StoreState {
+fn state(recovered: &RecoveredData) -> StoreState {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
@@ -143,7 +143,7 @@ impl LeaderSnapshot {
 }
 
 /// Crash policies. Each returns how much of the unsynced data survives.
-const CRASHES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |all| all.saturating_sub(1)];
+const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |all| all.saturating_sub(1)];
 
 /// Runs `act` on a fresh fixture with the disk failing from operation 0, 1, 2 and so on, until `act` succeeds. After
 /// each run it simulates a power loss, and then another one at each operation of the recovery.
@@ -157,7 +157,7 @@ fn at_every_operation(
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
-        for crash in CRASHES {
+        for crash in CRASH_POLICIES {
             let mut fixture = StoreFixture::new(log_dir);
             fixture.mem.fail_after(failing, ErrorKind::StorageFull);
             is_done = act(&mut fixture).is_ok();
@@ -289,8 +289,8 @@ fn impossible_truncation_changes_nothing_and_asks_for_a_snapshot() {
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
 }
 
-/// A member whose files are insufficient clears its current epoch. After a restart it does not vote until a leader has
-/// synced it.
+/// Marking the history as lost clears the member's current epoch and keeps its data. After a restart, such a member
+/// does not vote until a leader has synced it.
 #[test]
 fn marking_history_lost_clears_the_epoch_and_keeps_the_data() {
     let mut fixture = StoreFixture::new(LOG);
@@ -433,18 +433,18 @@ fn zookeeper_directory_can_be_truncated_to_every_zxid() {
 #[test]
 fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
     /// Length of the file header: magic, version and dbid.
-    const HEAD: usize = 16;
+    const HEADER_BYTES: usize = 16;
     /// Length of a seal: checksum and end marker.
-    const SEAL: usize = 13;
+    const SEAL_BYTES: usize = 13;
     /// Length of the digest trailer: zxid, version, digest and a seal.
-    const DIGEST: usize = 20 + SEAL;
+    const DIGEST_TRAILER_BYTES: usize = 20 + SEAL_BYTES;
     let disk = zookeeper_disk();
     for file in snapshot_files(disk.as_ref(), Path::new(SNAP)).unwrap() {
         let mut whole = Vec::new();
         disk.read_from(&file.path, 0).unwrap().read_to_end(&mut whole).unwrap();
-        let sealed = &whole[..whole.len() - DIGEST];
+        let sealed = &whole[..whole.len() - DIGEST_TRAILER_BYTES];
         let mut fixture = StoreFixture::new(LOG);
-        let image = &sealed[HEAD..sealed.len() - SEAL];
+        let image = &sealed[HEADER_BYTES..sealed.len() - SEAL_BYTES];
         let (options, dir) = (RecoverOptions::default(), Path::new(SNAP));
         let received = receive_snapshot(&fixture.disk, dir, 1, file.zxid, &mut { image }, &options).unwrap();
         fixture.store.install(&received).unwrap();

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    self, Disk, LogIterator, LogOptions, MemDisk, RecoverOptions, Recovered, SnapshotFile, TxnLog, recover, snapshot,
+    self, Disk, LogIterator, MemDisk, RecoverOptions, RecoveredData, SnapshotFile, TxnLog, TxnLogOptions, recover,
+    snapshot,
 };
-use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::txn::TxnRecord;
 use menagerie_core::wire::{Acl, Stat, Zxid};
 
@@ -39,7 +40,7 @@ fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
     (mem.clone(), Arc::new(mem))
 }
 
-fn restore(disk: &Arc<dyn Disk>) -> Recovered {
+fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
     recover(disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap()
 }
 
@@ -147,7 +148,7 @@ fn zookeeper_logs_are_rewritten_byte_for_byte() {
     for (first, path) in storage::log_files(disk.as_ref(), Path::new(DIR)).unwrap() {
         let actual = MemDisk::new();
         actual.create_dir_all(Path::new(DIR)).unwrap();
-        let options = LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() };
+        let options = TxnLogOptions { pre_alloc_bytes: 4096, ..TxnLogOptions::default() };
         let mut log = TxnLog::open(Arc::new(actual.clone()), DIR, options);
         let mut entries = LogIterator::from_zxid(&disk, Path::new(DIR), first, LIMIT).unwrap();
         while let Some(entry) = entries.next_entry().unwrap().filter(|entry| *entry.path == *path) {
@@ -270,7 +271,7 @@ fn snapshot_stream_ends_after_the_last_znode() {
     let mut left = &stream[..];
     let image = snapshot::read_stream(&mut left, recovered.last_zxid, LIMIT, 5).unwrap();
     assert_eq!(support::dump(&image.tree), support::dump(&recovered.tree));
-    assert_eq!(Reader::new(&Bytes::copy_from_slice(left)).string().unwrap(), "BenWasHere");
+    assert_eq!(JuteReader::new(&Bytes::copy_from_slice(left)).string().unwrap(), "BenWasHere");
 }
 
 #[test]
@@ -309,6 +310,6 @@ fn an_empty_directory_is_a_fresh_tree() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let recovered = restore(&disk);
     assert!(recovered.report.is_fresh());
-    assert_eq!(recovered.report.to_string(), "nothing to restore: the tree is new");
+    assert_eq!(recovered.report.to_string(), "no data found on disk; the tree is empty");
     assert_eq!((recovered.last_zxid, recovered.tree.len()), (Zxid::ZERO, 4));
 }

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{Input, ServerId};
+use menagerie_core::zab::{ServerId, ZabInput};
 
 use super::network::TestNetwork;
 
@@ -55,7 +55,7 @@ fn resigning_leader_hands_over_without_a_timeout() {
         for _ in 0..net.random_below(12) {
             net.step();
         }
-        net.deliver(leader, Input::Resign);
+        net.deliver(leader, ZabInput::Resign);
         assert!(!net.members.contains_key(&leader) || !net.propose(leader, b"late"), "seed {seed}");
         net.settle();
         let next = net.leader();

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, Packet};
-use menagerie_core::zab::Input;
+use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
+use menagerie_core::zab::ZabInput;
 
 use super::network::TestNetwork;
 use crate::log_capture::LogCapture;
@@ -59,9 +59,9 @@ fn duplicate_server_id_logs_a_warning() {
     let cloned = net.ids().into_iter().find(|id| *id != leader).unwrap();
     lines.take();
     let link = 99;
-    net.deliver(leader, Input::Accepted { link });
+    net.deliver(leader, ZabInput::Accepted { link });
     let info = LearnerInfo { server_id: cloned, protocol_version: PROTOCOL_VERSION, config_version: 0 };
-    net.deliver(leader, Input::Packet { link, packet: Packet::FollowerInfo { zxid: Zxid::ZERO, info } });
+    net.deliver(leader, ZabInput::Packet { link, packet: ZabPacket::FollowerInfo { zxid: Zxid::ZERO, info } });
     let logged = lines.take();
     assert!(
         lines_containing(&logged, "two servers have the same myid")[0].contains(&format!("WARN learner={cloned} ")),

@@ -9,15 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::zab::{Config, Epochs, Input, LinkId, Output, Peer, RecentLog, Recovered, Role, ServerId};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::{
+    Epochs, LinkId, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+};
 
 /// An upper bound on the steps that any test needs to become idle.
 const MAX_STEPS: usize = 100_000;
 
 /// A one-directional FIFO channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Channel {
+enum NetChannel {
     Disk(ServerId),
     Votes(ServerId, ServerId),
     Dial(ServerId, ServerId),
@@ -27,20 +29,20 @@ enum Channel {
 /// An event queued on a channel.
 #[derive(Debug)]
 enum NetEvent {
-    Input(Input),
+    Input(ZabInput),
     Dialled,
 }
 
-pub(crate) struct Member {
-    pub(crate) peer: Peer,
-    pub(crate) role: Role,
+pub(crate) struct TestMember {
+    pub(crate) peer: ZabPeer,
+    pub(crate) role: ZabRole,
     pub(crate) committed: Vec<Zxid>,
 }
 
 pub(crate) struct TestNetwork {
     pub(crate) now_ms: u64,
-    pub(crate) members: BTreeMap<ServerId, Member>,
-    channels: BTreeMap<Channel, VecDeque<NetEvent>>,
+    pub(crate) members: BTreeMap<ServerId, TestMember>,
+    channels: BTreeMap<NetChannel, VecDeque<NetEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<LinkId, [ServerId; 2]>,
     /// Whether empty votes are delivered to LOOKING members. ZooKeeper members ignore them.
@@ -52,19 +54,20 @@ impl TestNetwork {
     /// Starts `voters` voting members with empty logs.
     pub(crate) fn with_voters(voters: i64, seed: u64) -> TestNetwork {
         let lines: Vec<String> = (1..=voters).map(|id| format!("server.{id}=host{id}:1:2")).collect();
-        let ensemble: Ensemble = lines.join("\n").parse().unwrap();
+        let ensemble: EnsembleConfig = lines.join("\n").parse().unwrap();
         let start = |id| {
             let log = RecentLog::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
-            let recovered = Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
-            Peer::new(Config::new(id, ensemble.clone()), recovered, 0).unwrap()
+            let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
+            ZabPeer::new(ZabConfig::new(id, ensemble.clone()), recovered, 0).unwrap()
         };
         TestNetwork::from_peers((1..=voters).map(start), seed)
     }
 
     /// Creates a network of the given newly started members.
-    pub(crate) fn from_peers(peers: impl Iterator<Item = Peer>, seed: u64) -> TestNetwork {
-        let member = |peer: Peer| (peer.server_id(), Member { peer, role: Role::Looking, committed: Vec::new() });
-        let members: BTreeMap<ServerId, Member> = peers.map(member).collect();
+    pub(crate) fn from_peers(peers: impl Iterator<Item = ZabPeer>, seed: u64) -> TestNetwork {
+        let member =
+            |peer: ZabPeer| (peer.server_id(), TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+        let members: BTreeMap<ServerId, TestMember> = peers.map(member).collect();
         let rng = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         let mut net = TestNetwork {
             now_ms: 0,
@@ -84,14 +87,14 @@ impl TestNetwork {
 
     /// Returns the leader, if all other members follow it.
     pub(crate) fn leader(&self) -> Option<ServerId> {
-        let leads = |member: &Member| matches!(member.role, Role::Leading { .. });
+        let leads = |member: &TestMember| matches!(member.role, ZabRole::Leading { .. });
         let (leader, _) = self.members.iter().find(|(_, member)| leads(member))?;
         let follows =
-            |member: &Member| matches!(member.role, Role::Following { leader: followed, .. } if followed == *leader);
+            |member: &TestMember| matches!(member.role, ZabRole::Following { leader: id, .. } if id == *leader);
         self.members.iter().all(|(id, member)| id == leader || follows(member)).then_some(*leader)
     }
 
-    pub(crate) fn deliver(&mut self, id: ServerId, input: Input) {
+    pub(crate) fn deliver(&mut self, id: ServerId, input: ZabInput) {
         if let Some(member) = self.members.get_mut(&id) {
             member.peer.handle(self.now_ms, input);
             self.drain_outputs(id);
@@ -116,27 +119,27 @@ impl TestNetwork {
         let due = self.members.values().map(|member| member.peer.poll_timeout()).min();
         self.now_ms = self.now_ms.max(due.unwrap_or_default());
         for id in self.ids() {
-            self.deliver(id, Input::Tick);
+            self.deliver(id, ZabInput::Tick);
         }
         self.settle();
     }
 
     /// Delivers one event. Returns `false` if none is queued.
     pub(crate) fn step(&mut self) -> bool {
-        self.channels.retain(|_, cargo| !cargo.is_empty());
+        self.channels.retain(|_, queue| !queue.is_empty());
         if self.channels.is_empty() {
             return false;
         }
         let at = self.random_below(self.channels.len());
-        let Some((channel, cargo)) =
+        let Some((channel, event)) =
             self.channels.iter_mut().nth(at).map(|(channel, queue)| (*channel, queue.pop_front().unwrap()))
         else {
             return false;
         };
-        match (channel, cargo) {
-            (Channel::Dial(from, to), _) => self.connect(from, to),
-            (Channel::Disk(to) | Channel::Votes(_, to), NetEvent::Input(input)) => self.deliver(to, input),
-            (Channel::Link(link, from), NetEvent::Input(input)) => {
+        match (channel, event) {
+            (NetChannel::Dial(from, to), _) => self.connect(from, to),
+            (NetChannel::Disk(to) | NetChannel::Votes(_, to), NetEvent::Input(input)) => self.deliver(to, input),
+            (NetChannel::Link(link, from), NetEvent::Input(input)) => {
                 let to = self.links.get(&link).and_then(|ends| ends.iter().find(|end| **end != from));
                 if let Some(to) = to.copied() {
                     self.deliver(to, input);
@@ -151,13 +154,13 @@ impl TestNetwork {
     pub(crate) fn kill(&mut self, id: ServerId) {
         self.members.remove(&id);
         for peer in self.ids() {
-            self.enqueue(Channel::Votes(id, peer), NetEvent::Input(Input::ElectionLinkDown { peer: id }));
+            self.enqueue(NetChannel::Votes(id, peer), NetEvent::Input(ZabInput::ElectionLinkDown { peer: id }));
         }
         let involves_member = |ends: &[ServerId; 2]| ends.contains(&id);
         let links: Vec<LinkId> =
             self.links.iter().filter(|(_, ends)| involves_member(ends)).map(|(link, _)| *link).collect();
         for link in links {
-            self.enqueue(Channel::Link(link, id), NetEvent::Input(Input::LinkClosed { link }));
+            self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::LinkClosed { link }));
         }
     }
 
@@ -168,18 +171,18 @@ impl TestNetwork {
         (self.rng % below as u64) as usize
     }
 
-    fn enqueue(&mut self, channel: Channel, cargo: NetEvent) {
-        self.channels.entry(channel).or_default().push_back(cargo);
+    fn enqueue(&mut self, channel: NetChannel, event: NetEvent) {
+        self.channels.entry(channel).or_default().push_back(event);
     }
 
     fn connect(&mut self, from: ServerId, to: ServerId) {
         if !self.members.contains_key(&to) {
-            return self.deliver(from, Input::ConnectFailed { leader: to });
+            return self.deliver(from, ZabInput::ConnectFailed { leader: to });
         }
         let link = self.links.len() as LinkId + 1;
         self.links.insert(link, [from, to]);
-        self.deliver(to, Input::Accepted { link });
-        self.deliver(from, Input::Connected { link, leader: to });
+        self.deliver(to, ZabInput::Accepted { link });
+        self.deliver(from, ZabInput::Connected { link, leader: to });
     }
 
     fn drain_outputs(&mut self, id: ServerId) {
@@ -188,32 +191,34 @@ impl TestNetwork {
         }
     }
 
-    fn output(&mut self, id: ServerId, output: Output) {
+    fn output(&mut self, id: ServerId, output: ZabOutput) {
         let member = self.members.get_mut(&id).unwrap();
         match output {
-            Output::Persist { seq: ticket, .. } => {
-                self.enqueue(Channel::Disk(id), NetEvent::Input(Input::Persisted { through: ticket }));
+            ZabOutput::Persist { seq, .. } => {
+                self.enqueue(NetChannel::Disk(id), NetEvent::Input(ZabInput::Persisted { through: seq }));
             }
-            Output::Notify { to, notification } => {
-                let is_looking = self.members.get(&to).is_some_and(|member| member.role == Role::Looking);
+            ZabOutput::Notify { to, notification } => {
+                let is_looking = self.members.get(&to).is_some_and(|member| member.role == ZabRole::Looking);
                 if self.delivers_empty_votes || !is_looking || notification.leader != i64::MIN {
                     self.enqueue(
-                        Channel::Votes(id, to),
-                        NetEvent::Input(Input::Notification { from: id, notification }),
+                        NetChannel::Votes(id, to),
+                        NetEvent::Input(ZabInput::Notification { from: id, notification }),
                     );
                 }
             }
-            Output::Connect { leader } => self.enqueue(Channel::Dial(id, leader), NetEvent::Dialled),
-            Output::Send { link, packet } => {
-                self.enqueue(Channel::Link(link, id), NetEvent::Input(Input::Packet { link, packet }));
+            ZabOutput::Connect { leader } => self.enqueue(NetChannel::Dial(id, leader), NetEvent::Dialled),
+            ZabOutput::Send { link, packet } => {
+                self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::Packet { link, packet }));
             }
-            Output::Flush { link } => self.enqueue(Channel::Disk(id), NetEvent::Input(Input::Flushed { link })),
-            Output::Disconnect { link } => {
-                self.enqueue(Channel::Link(link, id), NetEvent::Input(Input::LinkClosed { link }));
+            ZabOutput::Flush { link } => {
+                self.enqueue(NetChannel::Disk(id), NetEvent::Input(ZabInput::Flushed { link }));
             }
-            Output::Committed { zxid, .. } => member.committed.push(zxid),
-            Output::RoleChanged(role) => member.role = role,
-            Output::Resigned => self.kill(id),
+            ZabOutput::Disconnect { link } => {
+                self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::LinkClosed { link }));
+            }
+            ZabOutput::Committed { zxid, .. } => member.committed.push(zxid),
+            ZabOutput::RoleChanged(role) => member.role = role,
+            ZabOutput::Resigned => self.kill(id),
             _ => {}
         }
     }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::zab::{Config, Epochs, LogEntry, Peer, RecentLog, Recovered, ServerId};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::{Epochs, LogEntry, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabPeer};
 
 use super::network::TestNetwork;
 
@@ -53,13 +53,14 @@ fn config_text(ids: &BTreeSet<ServerId>) -> String {
     lines.join("\n")
 }
 
-fn start_peer(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerId>, last: u32) -> Peer {
+fn start_peer(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerId>, last: u32) -> ZabPeer {
     let payload = |counter| if counter == RECONFIG_COUNTER { Bytes::from(config_text(next)) } else { Bytes::new() };
     let entries = (1..=last).map(|counter| LogEntry { zxid: Zxid::new(1, counter), payload: payload(counter) });
     let log = RecentLog::new(Zxid::ZERO, entries.collect(), 99, usize::MAX);
     let read = |payload: &Bytes| {
-        std::str::from_utf8(payload).ok()?.parse().ok().filter(|it: &Ensemble| !it.members.is_empty())
+        std::str::from_utf8(payload).ok()?.parse().ok().filter(|it: &EnsembleConfig| !it.members.is_empty())
     };
-    let config = Config { parse_reconfig: Some(read), ..Config::new(id, config_text(active).parse().unwrap()) };
-    Peer::new(config, Recovered { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO }, 0).unwrap()
+    let config = ZabConfig { parse_reconfig: Some(read), ..ZabConfig::new(id, config_text(active).parse().unwrap()) };
+    ZabPeer::new(config, RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO }, 0)
+        .unwrap()
 }

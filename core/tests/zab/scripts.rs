@@ -12,17 +12,17 @@ use super::script;
 /// Defines one test per script, named after the script's file.
 macro_rules! scenarios {
     ($($name:ident)*) => {
-        $(#[test] fn $name() { script::play(stringify!($name)); })*
+        $(#[test] fn $name() { script::check_script(stringify!($name)); })*
 
         #[test]
-        fn every_script_is_played() {
+        fn every_script_has_a_test() {
             let mut files: Vec<String> = std::fs::read_dir(script::folder()).unwrap()
                 .map(|file| file.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned())
                 .collect();
             files.sort();
-            let mut played = vec![$(stringify!($name).to_owned()),*];
-            played.sort();
-            assert_eq!(files, played);
+            let mut tested = vec![$(stringify!($name).to_owned()),*];
+            tested.sort();
+            assert_eq!(files, tested);
         }
     };
 }

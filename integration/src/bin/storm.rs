@@ -9,13 +9,13 @@ use clap::Parser;
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::storm::client::{self, ClientProcessConfig};
 use menagerie_integration::faults::storm::run::{self, StormOptions};
-use menagerie_integration::harness::binary::Binary;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::binary::MenagerieBinary;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::scenarios::recipes;
 
 /// Runs all recipes under random cancellations, kills and pauses, and checks for invariant violations and leaks.
 #[derive(Debug, Parser)]
-struct Arguments {
+struct StormArgs {
     /// Duration of the run, in minutes.
     #[arg(long, default_value_t = 2.0)]
     minutes: f64,
@@ -35,12 +35,12 @@ struct Arguments {
     #[arg(long, conflicts_with = "zookeeper")]
     binary: Option<PathBuf>,
     #[command(flatten)]
-    client_process: ClientProcessArguments,
+    client_process: ClientProcessArgs,
 }
 
 /// Hidden arguments with which the storm starts its own client processes.
 #[derive(Debug, clap::Args)]
-struct ClientProcessArguments {
+struct ClientProcessArgs {
     #[arg(long, hide = true, requires_all = ["process", "folder", "from", "to"])]
     hosts: Option<String>,
     #[arg(long, hide = true, default_value_t = 0)]
@@ -54,21 +54,21 @@ struct ClientProcessArguments {
 }
 
 fn main() -> TestResult<ExitCode> {
-    let arguments = Arguments::parse();
+    let arguments = StormArgs::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
-    if let ClientProcessArguments { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
+    if let ClientProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
         let config = ClientProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
         client::run(&config, recipes::named(arguments.recipes.as_deref())?)?;
         return Ok(ExitCode::SUCCESS);
     }
     let software = match arguments.binary {
         // The path must be absolute, because each member runs in its own directory.
-        Some(binary) => Software::Menagerie(Binary::at(std::fs::canonicalize(binary)?)),
+        Some(binary) => ServerSoftware::Menagerie(MenagerieBinary::at(std::fs::canonicalize(binary)?)),
         None if arguments.zookeeper => {
-            let Some(software) = Software::zookeeper()? else { return Ok(ExitCode::SUCCESS) };
+            let Some(software) = ServerSoftware::zookeeper()? else { return Ok(ExitCode::SUCCESS) };
             software
         }
-        None => Software::menagerie()?,
+        None => ServerSoftware::menagerie()?,
     };
     println!("{} clients, {} minutes, --seed {seed}, {}", arguments.clients, arguments.minutes, software.name());
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)?;

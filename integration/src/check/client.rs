@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use menagerie_core::wire::{ErrorCode, EventKind, Zxid};
+use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
 use super::history::{ClientEvent, ClientLog, ClientRequest, ClientResponse};
 use super::replay::ReplayResult;
@@ -12,14 +12,14 @@ use super::{HistorySummary, HistoryViolation, violation};
 /// The number of preceding log entries that a violation message includes.
 const CONTEXT_ENTRIES: usize = 12;
 
-/// The kind of a watch.
+/// The kind of a one-shot watch: on a znode's data or existence, or on its children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum WatchKind {
+enum ModelWatchKind {
     Data,
     Children,
 }
 
-struct ClientChecker<'a> {
+struct ClientLogChecker<'a> {
     log: &'a ClientLog,
     replay: &'a ReplayResult,
     session: i64,
@@ -27,7 +27,7 @@ struct ClientChecker<'a> {
     /// The highest zxid that the client has observed.
     last_zxid: Zxid,
     /// The active watches of the current connection, each with the zxid at which it was set.
-    watches: BTreeMap<(WatchKind, String), Zxid>,
+    watches: BTreeMap<(ModelWatchKind, String), Zxid>,
 }
 
 /// Checks one client's log against the replay, and adds its operations to `summary`.
@@ -36,12 +36,12 @@ struct ClientChecker<'a> {
 /// Returns the first violated invariant.
 pub fn check(log: &ClientLog, replay: &ReplayResult, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
     let (in_flight, watches) = Default::default();
-    let mut client = ClientChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
-    for (index, step) in log.entries.iter().enumerate() {
-        client.check_event(&step.event, summary).map_err(|HistoryViolation { invariant, detail }| {
+    let mut client = ClientLogChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
+    for (index, entry) in log.entries.iter().enumerate() {
+        client.check_event(&entry.event, summary).map_err(|HistoryViolation { invariant, detail }| {
             let before: Vec<String> = log.entries[index.saturating_sub(CONTEXT_ENTRIES)..=index]
                 .iter()
-                .map(|step| format!("\n  {step:?}"))
+                .map(|entry| format!("\n  {entry:?}"))
                 .collect();
             HistoryViolation {
                 invariant,
@@ -52,7 +52,7 @@ pub fn check(log: &ClientLog, replay: &ReplayResult, summary: &mut HistorySummar
     Ok(())
 }
 
-impl<'a> ClientChecker<'a> {
+impl<'a> ClientLogChecker<'a> {
     fn check_event(&mut self, event: &'a ClientEvent, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
         match event {
             ClientEvent::Connected { session } => {
@@ -97,25 +97,32 @@ impl<'a> ClientChecker<'a> {
     }
 
     /// Returns the first change after `since` that triggers the given watch.
-    fn first_trigger_after(&self, watch_kind: WatchKind, path: &str, since: Zxid) -> Option<(Zxid, EventKind)> {
+    fn first_trigger_after(
+        &self,
+        watch_kind: ModelWatchKind,
+        path: &str,
+        since: Zxid,
+    ) -> Option<(Zxid, WatchEventType)> {
         let changes = self.replay.changes.get(path)?;
         let begin = changes.partition_point(|(zxid, _)| *zxid <= since);
-        let triggers = |kind: EventKind| match watch_kind {
-            WatchKind::Data => kind != EventKind::NodeChildrenChanged,
-            WatchKind::Children => matches!(kind, EventKind::NodeChildrenChanged | EventKind::NodeDeleted),
+        let triggers = |kind: WatchEventType| match watch_kind {
+            ModelWatchKind::Data => kind != WatchEventType::NodeChildrenChanged,
+            ModelWatchKind::Children => {
+                matches!(kind, WatchEventType::NodeChildrenChanged | WatchEventType::NodeDeleted)
+            }
         };
         changes[begin..].iter().copied().find(|(_, kind)| triggers(*kind))
     }
 
-    fn check_watch_event(&mut self, zxid: Zxid, kind: EventKind, path: &str) -> Result<(), HistoryViolation> {
+    fn check_watch_event(&mut self, zxid: Zxid, kind: WatchEventType, path: &str) -> Result<(), HistoryViolation> {
         let event_zxid = (zxid != Zxid(-1)).then_some(zxid);
         let first = |watch_kind| {
             let since = *self.watches.get(&(watch_kind, path.to_owned()))?;
             self.first_trigger_after(watch_kind, path, since)
                 .filter(|(at, of)| *of == kind && event_zxid.is_none_or(|event_zxid| event_zxid == *at))
         };
-        let found =
-            [WatchKind::Data, WatchKind::Children].map(|watch_kind| first(watch_kind).map(|(at, _)| (watch_kind, at)));
+        let found = [ModelWatchKind::Data, ModelWatchKind::Children]
+            .map(|watch_kind| first(watch_kind).map(|(at, _)| (watch_kind, at)));
         let Some(at) = found.iter().flatten().map(|(_, at)| *at).min() else {
             let detail = format!("event {kind:?} on {path} at {zxid} matches no watch or no committed change");
             return self.violation("watches fire once", &detail);
@@ -179,30 +186,32 @@ impl<'a> ClientChecker<'a> {
     fn set_watches(&mut self, zxid: Zxid, request: &ClientRequest, response: &ClientResponse) {
         let found = !matches!(response, ClientResponse::Error(_));
         match request {
-            ClientRequest::GetData { path, watch: true } if found => self.watch(WatchKind::Data, path, zxid),
-            ClientRequest::Exists { path, watch: true } => self.watch(WatchKind::Data, path, zxid),
-            ClientRequest::GetChildren { path, watch: true } if found => self.watch(WatchKind::Children, path, zxid),
+            ClientRequest::GetData { path, watch: true } if found => self.watch(ModelWatchKind::Data, path, zxid),
+            ClientRequest::Exists { path, watch: true } => self.watch(ModelWatchKind::Data, path, zxid),
+            ClientRequest::GetChildren { path, watch: true } if found => {
+                self.watch(ModelWatchKind::Children, path, zxid);
+            }
             ClientRequest::SetWatches { data, exist, child, .. } => {
                 let fired = if let ClientResponse::WatchesRestored(fired) = response { fired.as_slice() } else { &[] };
                 let has_fired = |path: &String, children: bool| {
                     fired.iter().any(|(kind, of)| {
-                        let triggers =
-                            *kind == EventKind::NodeDeleted || (*kind == EventKind::NodeChildrenChanged) == children;
+                        let triggers = *kind == WatchEventType::NodeDeleted
+                            || (*kind == WatchEventType::NodeChildrenChanged) == children;
                         of == path && triggers
                     })
                 };
                 for path in data.iter().chain(exist).filter(|path| !has_fired(path, false)) {
-                    self.watch(WatchKind::Data, path, zxid);
+                    self.watch(ModelWatchKind::Data, path, zxid);
                 }
                 for path in child.iter().filter(|path| !has_fired(path, true)) {
-                    self.watch(WatchKind::Children, path, zxid);
+                    self.watch(ModelWatchKind::Children, path, zxid);
                 }
             }
             _ => {}
         }
     }
 
-    fn watch(&mut self, watch_kind: WatchKind, path: &str, zxid: Zxid) {
+    fn watch(&mut self, watch_kind: ModelWatchKind, path: &str, zxid: Zxid) {
         // An existing watch keeps its original zxid.
         self.watches.entry((watch_kind, path.to_owned())).or_insert(zxid);
     }

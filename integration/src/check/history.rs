@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use menagerie_core::wire::txn::TxnRecord;
-use menagerie_core::wire::{CreateMode, ErrorCode, EventKind, Zxid};
+use menagerie_core::wire::{CreateMode, ErrorCode, WatchEventType, Zxid};
 
-/// The complete record of a run.
+/// The input of the consistency checker: all clients' logs and the committed transactions of one run.
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub struct ServiceHistory {
     /// One log per client.
     pub clients: Vec<ClientLog>,
     /// All committed transactions in zxid order, starting with the first.
@@ -69,7 +69,7 @@ pub enum ClientEvent {
         /// The zxid in the event's header, or -1 if the server does not send one.
         zxid: Zxid,
         /// The event type.
-        kind: EventKind,
+        kind: WatchEventType,
         /// The path of the watched znode.
         path: String,
     },
@@ -208,7 +208,7 @@ pub enum ClientResponse {
     /// The result of `setWatches`.
     WatchesRestored(
         /// The events that fired immediately, for changes that the client had missed.
-        Vec<(EventKind, String)>,
+        Vec<(WatchEventType, String)>,
     ),
     /// The request failed.
     Error(

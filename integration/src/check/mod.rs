@@ -31,7 +31,7 @@ mod tests;
 
 use std::fmt;
 
-pub use history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, History, ModelStat};
+pub use history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat, ServiceHistory};
 pub use model_client::ModelClient;
 
 /// An invariant that a history violates.
@@ -68,7 +68,7 @@ pub struct HistorySummary {
 ///
 /// # Errors
 /// Returns the first violation found.
-pub fn check(history: &History) -> Result<HistorySummary, HistoryViolation> {
+pub fn check(history: &ServiceHistory) -> Result<HistorySummary, HistoryViolation> {
     let replayed = replay::replay(history)?;
     let mut summary = HistorySummary::default();
     for log in &history.clients {

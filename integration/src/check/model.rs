@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use menagerie_core::wire::txn::{CreateTxn, Txn};
-use menagerie_core::wire::{CreateMode, ErrorCode, EventKind, Zxid};
+use menagerie_core::wire::{CreateMode, ErrorCode, WatchEventType, Zxid};
 
 use super::history::{ClientRequest, ClientResponse, ModelStat};
 
@@ -17,7 +17,7 @@ struct ModelNode {
 }
 
 /// A path and the type of watch event that its change triggers.
-pub type NodeChange = (String, EventKind);
+pub type NodeChange = (String, WatchEventType);
 
 /// The state of the tree after a prefix of the transactions.
 #[derive(Clone, Debug)]
@@ -141,8 +141,8 @@ impl TreeModel {
             parent.stat.pzxid = zxid;
         }
         self.nodes.insert(path.to_owned(), ModelNode { data: data.clone(), stat: stat.clone(), next_sequence: 0 });
-        self.record_change(path, EventKind::NodeCreated);
-        self.record_change(parent_path, EventKind::NodeChildrenChanged);
+        self.record_change(path, WatchEventType::NodeCreated);
+        self.record_change(parent_path, WatchEventType::NodeChildrenChanged);
         stat
     }
 
@@ -152,7 +152,7 @@ impl TreeModel {
         node.stat.version = node.stat.version.wrapping_add(1);
         node.stat.mzxid = zxid;
         let stat = node.stat.clone();
-        self.record_change(path, EventKind::NodeDataChanged);
+        self.record_change(path, WatchEventType::NodeDataChanged);
         stat
     }
 
@@ -165,11 +165,11 @@ impl TreeModel {
             parent.stat.children -= 1;
             parent.stat.pzxid = zxid;
         }
-        self.record_change(path, EventKind::NodeDeleted);
-        self.record_change(parent_path, EventKind::NodeChildrenChanged);
+        self.record_change(path, WatchEventType::NodeDeleted);
+        self.record_change(parent_path, WatchEventType::NodeChildrenChanged);
     }
 
-    fn record_change(&mut self, path: &str, kind: EventKind) {
+    fn record_change(&mut self, path: &str, kind: WatchEventType) {
         let path = if path.is_empty() { "/" } else { path };
         self.changes.push((path.to_owned(), kind));
     }
@@ -233,18 +233,18 @@ impl TreeModel {
         let mut fire = |kind, path: &String| events.push((kind, path.clone()));
         for path in data {
             match self.nodes.get(key(path)) {
-                None => fire(EventKind::NodeDeleted, path),
-                Some(node) if node.stat.mzxid > since => fire(EventKind::NodeDataChanged, path),
+                None => fire(WatchEventType::NodeDeleted, path),
+                Some(node) if node.stat.mzxid > since => fire(WatchEventType::NodeDataChanged, path),
                 Some(_) => {}
             }
         }
         for path in exist.iter().filter(|path| self.nodes.contains_key(key(path))) {
-            fire(EventKind::NodeCreated, path);
+            fire(WatchEventType::NodeCreated, path);
         }
         for path in child {
             match self.nodes.get(key(path)) {
-                None => fire(EventKind::NodeDeleted, path),
-                Some(node) if node.stat.pzxid > since => fire(EventKind::NodeChildrenChanged, path),
+                None => fire(WatchEventType::NodeDeleted, path),
+                Some(node) if node.stat.pzxid > since => fire(WatchEventType::NodeChildrenChanged, path),
                 Some(_) => {}
             }
         }

@@ -5,19 +5,19 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::wire::jute::{Decode, DecodeError, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
-    MultiRequest, MultiResponse, MultiResult, PathOnly, PathRequest, PathVersion, ReplyHeader, RequestHeader,
+    MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest, ReplyHeader, RequestHeader,
     SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
 };
-use menagerie_core::wire::{Acl, ErrorCode, EventKind, OpCode, Stat, Zxid};
+use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
 use super::history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat};
 
-/// The meaning of a frame that a [`ModelClient`] received.
+/// The kind of frame that a [`ModelClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Received {
+pub enum ReceivedFrame {
     /// The handshake succeeded, and the session is open on this connection.
     Connected,
     /// The session has expired. The next handshake opens a new one.
@@ -48,7 +48,7 @@ pub struct ModelClient {
     exist_watches: BTreeSet<String>,
     child_watches: BTreeSet<String>,
     /// The events received while a `setWatches` request is outstanding.
-    missed_events: Option<Vec<(EventKind, String)>>,
+    missed_events: Option<Vec<(WatchEventType, String)>>,
 }
 
 impl ModelClient {
@@ -147,46 +147,46 @@ impl ModelClient {
     ///
     /// # Errors
     /// The frame is malformed, or its xid matches no outstanding request.
-    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<Received, DecodeError> {
+    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedFrame, DecodeError> {
         if !self.open {
             return self.on_connect_response(at, frame);
         }
-        let mut reader = Reader::new(frame);
+        let mut reader = JuteReader::new(frame);
         let ReplyHeader { xid, zxid, err } = ReplyHeader::decode(&mut reader)?;
         match xid {
             xid::NOTIFICATION => {
                 let WatcherEvent { kind, path, .. } = WatcherEvent::decode(&mut reader)?;
-                self.on_watch_event(at, zxid, EventKind::from_i32(kind).unwrap_or(EventKind::None), path);
-                Ok(Received::Other)
+                self.on_watch_event(at, zxid, WatchEventType::from_i32(kind).unwrap_or(WatchEventType::None), path);
+                Ok(ReceivedFrame::Other)
             }
             xid::PING => {
                 self.last_zxid = self.last_zxid.max(zxid);
                 self.record(at, ClientEvent::PingReply { zxid });
-                Ok(Received::Other)
+                Ok(ReceivedFrame::Other)
             }
             _ => self.on_reply(at, xid, zxid, ErrorCode::from_i32(err), &mut reader),
         }
     }
 
-    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<Received, DecodeError> {
+    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedFrame, DecodeError> {
         let response = ConnectResponse::from_bytes(frame)?;
         if response.timeout_ms <= 0 {
             self.record(at, ClientEvent::SessionExpired);
             self.reset_session();
-            return Ok(Received::SessionExpired);
+            return Ok(ReceivedFrame::SessionExpired);
         }
         self.open = true;
         (self.session, self.password) = (response.session_id, response.password);
         self.record(at, ClientEvent::Connected { session: self.session });
-        Ok(Received::Connected)
+        Ok(ReceivedFrame::Connected)
     }
 
-    fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: EventKind, path: String) {
-        if kind != EventKind::NodeChildrenChanged {
+    fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: WatchEventType, path: String) {
+        if kind != WatchEventType::NodeChildrenChanged {
             self.data_watches.remove(&path);
             self.exist_watches.remove(&path);
         }
-        if matches!(kind, EventKind::NodeChildrenChanged | EventKind::NodeDeleted) {
+        if matches!(kind, WatchEventType::NodeChildrenChanged | WatchEventType::NodeDeleted) {
             self.child_watches.remove(&path);
         }
         match &mut self.missed_events {
@@ -201,8 +201,8 @@ impl ModelClient {
         xid: i32,
         zxid: Zxid,
         code: ErrorCode,
-        reader: &mut Reader<'_>,
-    ) -> Result<Received, DecodeError> {
+        reader: &mut JuteReader<'_>,
+    ) -> Result<ReceivedFrame, DecodeError> {
         // Out-of-order replies are accepted here. The checker detects them in the log.
         let index = self.in_flight.iter().position(|(sent_xid, _)| *sent_xid == xid);
         let Some((_, request)) = index.and_then(|index| self.in_flight.remove(index)) else {
@@ -213,13 +213,13 @@ impl ModelClient {
         self.last_zxid = self.last_zxid.max(zxid);
         self.remember_watch(&request, &response);
         self.record(at, ClientEvent::Response { xid, zxid, response: response.clone() });
-        Ok(Received::Response(request, response))
+        Ok(ReceivedFrame::Response(request, response))
     }
 
     fn decode_response(
         &mut self,
         request: &ClientRequest,
-        reader: &mut Reader<'_>,
+        reader: &mut JuteReader<'_>,
     ) -> Result<ClientResponse, DecodeError> {
         Ok(match request {
             ClientRequest::Create { .. } => {
@@ -311,7 +311,7 @@ fn encode_body(request: &ClientRequest) -> (OpCode, Bytes) {
             let (data, exist, child) = (data.clone(), exist.clone(), child.clone());
             (OpCode::SetWatches, SetWatches { relative_zxid: *since, data, exist, child }.to_bytes())
         }
-        ClientRequest::Sync { path } => (OpCode::Sync, PathOnly { path: path.clone() }.to_bytes()),
+        ClientRequest::Sync { path } => (OpCode::Sync, PathRecord { path: path.clone() }.to_bytes()),
         ClientRequest::Close => (OpCode::CloseSession, Bytes::new()),
     }
 }
@@ -329,8 +329,8 @@ fn set_data(path: &str, data: &Bytes, version: i32) -> SetDataRequest {
     SetDataRequest { path: path.to_owned(), data: Some(data.clone()), version }
 }
 
-fn path_version(path: &str, version: i32) -> PathVersion {
-    PathVersion { path: path.to_owned(), version }
+fn path_version(path: &str, version: i32) -> PathVersionRequest {
+    PathVersionRequest { path: path.to_owned(), version }
 }
 
 fn multi_op(request: &ClientRequest) -> MultiOp {

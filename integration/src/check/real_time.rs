@@ -1,17 +1,19 @@
 //! Checks real-time order across clients.
 //!
 //! A write that was acknowledged before another write was sent must have the lower zxid. A sync must cover every write
-//! that was acknowledged before the sync was sent.
+//! that was acknowledged before the sync was sent. As in ZooKeeper, a sync that a deposed leader answers may miss the
+//! writes of later epochs.
 
 use menagerie_core::wire::Zxid;
 
-use super::history::{ClientEvent, ClientRequest, History};
+use super::history::{ClientEvent, ClientRequest, ServiceHistory};
 use super::replay::ReplayResult;
 use super::{HistorySummary, HistoryViolation, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TimelineEvent {
-    /// Sorts before an acknowledgement with the same timestamp, because the two may have happened in either order.
+    /// The request with this index was sent. It sorts before an acknowledgement with the same timestamp, because the
+    /// two may have happened in either order.
     Sent(usize),
     Acknowledged(Zxid),
 }
@@ -26,26 +28,30 @@ struct OrderedRequest<'a> {
 ///
 /// # Errors
 /// Returns the first violated invariant.
-pub fn check(history: &History, replay: &ReplayResult, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
+pub fn check(
+    history: &ServiceHistory,
+    replay: &ReplayResult,
+    summary: &mut HistorySummary,
+) -> Result<(), HistoryViolation> {
     let (mut timeline, mut requests) = (Vec::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
         let mut syncs = std::collections::BTreeMap::new();
-        for step in &log.entries {
-            match &step.event {
-                ClientEvent::Connected { session: now } => session = *now,
+        for entry in &log.entries {
+            match &entry.event {
+                ClientEvent::Connected { session: new_session } => session = *new_session,
                 ClientEvent::Request { xid, request: request @ ClientRequest::Sync { .. } } => {
-                    syncs.insert(*xid, (step.at, request));
+                    syncs.insert(*xid, (entry.at, request));
                 }
                 ClientEvent::Request { xid, request } if request.is_write() => {
                     if let Some((at, _)) = replay.writes.get(&(session, *xid)) {
-                        timeline.push((step.at, TimelineEvent::Sent(requests.len())));
+                        timeline.push((entry.at, TimelineEvent::Sent(requests.len())));
                         requests.push(OrderedRequest { client: &log.name, request, at: *at });
                     }
                 }
                 ClientEvent::Response { xid, zxid, .. } => {
                     if replay.writes.contains_key(&(session, *xid)) {
-                        timeline.push((step.at, TimelineEvent::Acknowledged(*zxid)));
+                        timeline.push((entry.at, TimelineEvent::Acknowledged(*zxid)));
                     } else if let Some((sent_at, request)) = syncs.remove(xid) {
                         timeline.push((sent_at, TimelineEvent::Sent(requests.len())));
                         requests.push(OrderedRequest { client: &log.name, request, at: *zxid });

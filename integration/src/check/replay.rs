@@ -6,22 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::txn::{Txn, TxnRecord};
-use menagerie_core::wire::{ErrorCode, EventKind, Zxid};
+use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientRequest, ClientResponse, History};
+use super::history::{ClientEvent, ClientRequest, ClientResponse, ServiceHistory};
 use super::model::TreeModel;
 use super::{HistoryViolation, violation};
 
 /// The session id and xid that identify a request.
 pub type RequestId = (i64, i32);
 
-/// The expectations that a replay derives for the later checks.
+/// The results of replaying the committed transactions, against which the clients' logs are checked.
 #[derive(Debug, Default)]
 pub struct ReplayResult {
     /// The zxid and the expected response of each committed write.
     pub writes: BTreeMap<RequestId, (Zxid, ClientResponse)>,
     /// The changes of each path, in zxid order.
-    pub changes: BTreeMap<String, Vec<(Zxid, EventKind)>>,
+    pub changes: BTreeMap<String, Vec<(Zxid, WatchEventType)>>,
     /// The zxid at which each closed session ended.
     pub session_ends: BTreeMap<i64, Zxid>,
 }
@@ -35,13 +35,13 @@ struct CompletedRead<'a> {
 }
 
 /// Collects all clients' requests, and their completed reads in zxid order.
-fn collect_requests(history: &History) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
+fn collect_requests(history: &ServiceHistory) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
     let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
-        for step in &log.entries {
-            match &step.event {
-                ClientEvent::Connected { session: now } => session = *now,
+        for entry in &log.entries {
+            match &entry.event {
+                ClientEvent::Connected { session: new_session } => session = *new_session,
                 ClientEvent::Request { xid, request } => {
                     requests.insert((session, *xid), request);
                 }
@@ -63,10 +63,10 @@ fn collect_requests(history: &History) -> (BTreeMap<RequestId, &ClientRequest>, 
 ///
 /// # Errors
 /// Returns the first violated invariant.
-pub fn replay(history: &History) -> Result<ReplayResult, HistoryViolation> {
+pub fn replay(history: &ServiceHistory) -> Result<ReplayResult, HistoryViolation> {
     let (requests, reads) = collect_requests(history);
     let recorded_sessions: BTreeSet<i64> = requests.keys().map(|(session, _)| *session).collect();
-    let mut replay = Replayer { requests, recorded_sessions, ..Replayer::default() };
+    let mut replay = TxnReplayer { requests, recorded_sessions, ..TxnReplayer::default() };
     let mut reads = reads.into_iter().peekable();
     let mut last = Zxid::ZERO;
     for record in &history.committed {
@@ -78,7 +78,7 @@ pub fn replay(history: &History) -> Result<ReplayResult, HistoryViolation> {
         while let Some(read) = reads.next_if(|read| read.zxid < zxid) {
             check_read(&replay.model, &read)?;
         }
-        replay.record(record)?;
+        replay.apply_record(record)?;
         for (path, kind) in replay.model.take_changes() {
             replay.result.changes.entry(path).or_default().push((zxid, kind));
         }
@@ -100,7 +100,7 @@ fn check_read(model: &TreeModel, read: &CompletedRead<'_>) -> Result<(), History
 }
 
 #[derive(Debug, Default)]
-struct Replayer<'a> {
+struct TxnReplayer<'a> {
     requests: BTreeMap<RequestId, &'a ClientRequest>,
     /// The sessions whose requests appear in a client's log.
     recorded_sessions: BTreeSet<i64>,
@@ -113,8 +113,8 @@ struct Replayer<'a> {
     result: ReplayResult,
 }
 
-impl Replayer<'_> {
-    fn record(&mut self, record: &TxnRecord) -> Result<(), HistoryViolation> {
+impl TxnReplayer<'_> {
+    fn apply_record(&mut self, record: &TxnRecord) -> Result<(), HistoryViolation> {
         let (zxid, session, cxid) = (record.header.zxid, record.header.client_id, record.header.cxid);
         let name = format!("session 0x{session:x}");
         match &record.txn {

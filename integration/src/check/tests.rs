@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
-use menagerie_core::wire::{Acl, CreateMode, ErrorCode, EventKind, Zxid};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, WatchEventType, Zxid};
 
 use super::*;
 
@@ -56,13 +56,13 @@ fn data(bytes: &'static [u8], stat: ModelStat) -> ClientResponse {
     ClientResponse::Data { data: Bytes::from_static(bytes), stat }
 }
 
-fn event(at: u64, zxid: i64, kind: EventKind) -> ClientLogEntry {
+fn event(at: u64, zxid: i64, kind: WatchEventType) -> ClientLogEntry {
     ClientLogEntry { at, event: ClientEvent::WatchEvent { zxid: Zxid(zxid), kind, path: "/a".into() } }
 }
 
 /// Returns a valid history. One client creates `/a` and sets it; another reads it with a watch, and again after the
 /// event.
-fn valid_history() -> History {
+fn valid_history() -> ServiceHistory {
     let first = vec![
         connected(1, SESSION_1),
         request(2, 1, create_a(CreateMode::Persistent)),
@@ -76,7 +76,7 @@ fn valid_history() -> History {
         response(6, 1, 3, ClientResponse::Done),
         request(6, 2, get_a(true)),
         response(7, 2, 3, data(b"0", node(3, 3, 0, 0))),
-        event(12, 4, EventKind::NodeDataChanged),
+        event(12, 4, WatchEventType::NodeDataChanged),
         request(13, 3, get_a(false)),
         response(14, 3, 4, data(b"1", node(3, 4, 1, 0))),
     ];
@@ -87,11 +87,11 @@ fn valid_history() -> History {
         record(3, SESSION_1, 1, created("/a", false)),
         record(4, SESSION_1, 2, set("/a", 1)),
     ];
-    History { clients: vec![log("one", first), log("two", second)], committed }
+    ServiceHistory { clients: vec![log("one", first), log("two", second)], committed }
 }
 
 #[track_caller]
-fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut History)) {
+fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut ServiceHistory)) {
     let mut history = valid_history();
     corrupt(&mut history);
     match check(&history) {
@@ -182,16 +182,16 @@ fn detects_late_duplicate_missing_and_spurious_watch_events() {
         history.clients[1].entries.remove(5);
     });
     assert_violates(late, |history| {
-        let steps = &mut history.clients[1].entries;
-        let event = steps.remove(5);
-        steps.push(event);
+        let entries = &mut history.clients[1].entries;
+        let event = entries.remove(5);
+        entries.push(event);
     });
     assert_violates("watches fire once", |history| {
         let twice = history.clients[1].entries[5].clone();
         history.clients[1].entries.insert(6, twice);
     });
     assert_violates("watches fire once", |history| {
-        history.clients[1].entries[5] = event(12, 4, EventKind::NodeDeleted);
+        history.clients[1].entries[5] = event(12, 4, WatchEventType::NodeDeleted);
     });
 }
 
@@ -205,14 +205,14 @@ fn detects_sync_that_misses_acknowledged_write() {
 #[test]
 fn restored_watches_must_report_missed_changes() {
     let mut history = valid_history();
-    let steps = &mut history.clients[1].entries;
-    steps.truncate(5);
+    let entries = &mut history.clients[1].entries;
+    entries.truncate(5);
     let (path, since) = (String::from("/a"), Zxid(3));
     let again = ClientRequest::SetWatches { since, data: vec![path.clone()], exist: vec![], child: vec![] };
-    steps.push(ClientLogEntry { at: 8, event: ClientEvent::Disconnected });
-    steps.push(connected(13, SESSION_2));
-    steps.push(request(13, -8, again));
-    steps.push(response(14, -8, 4, ClientResponse::WatchesRestored(vec![(EventKind::NodeDataChanged, path)])));
+    entries.push(ClientLogEntry { at: 8, event: ClientEvent::Disconnected });
+    entries.push(connected(13, SESSION_2));
+    entries.push(request(13, -8, again));
+    entries.push(response(14, -8, 4, ClientResponse::WatchesRestored(vec![(WatchEventType::NodeDataChanged, path)])));
     check(&history).unwrap();
     history.clients[1].entries.pop();
     history.clients[1].entries.push(response(14, -8, 4, ClientResponse::WatchesRestored(vec![])));

@@ -16,36 +16,37 @@ const JEMALLOC_ENV: [(&str, &str); 2] = [
 
 /// A `menagerie` executable, and the extra environment for the servers that it runs.
 #[derive(Clone, Debug)]
-pub struct Binary {
+pub struct MenagerieBinary {
     path: PathBuf,
     server_env: Vec<(&'static str, OsString)>,
 }
 
 /// The Cargo profile to build with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Profile {
+pub enum CargoProfile {
     /// The `dev` profile, which the tests also use.
     Dev,
     /// The `release` profile, for measurements.
     Release,
 }
 
-/// Builds the binary, once per process and profile. If `MENAGERIE_BINARY` is set, returns that file instead.
-pub fn binary(profile: Profile) -> io::Result<Binary> {
+/// Returns the `menagerie` binary, which is built at most once per process and profile. The file in `MENAGERIE_BINARY`
+/// takes precedence, and `Dev` uses the binary that Cargo built for the running test if there is one.
+pub fn binary(profile: CargoProfile) -> io::Result<MenagerieBinary> {
     static DEV: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static RELEASE: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let slot = match profile {
-        Profile::Dev => &DEV,
-        Profile::Release => &RELEASE,
+        CargoProfile::Dev => &DEV,
+        CargoProfile::Release => &RELEASE,
     };
     let built = slot.get_or_init(|| build(profile).map_err(|error| error.to_string()));
-    built.clone().map(Binary::at).map_err(io::Error::other)
+    built.clone().map(MenagerieBinary::at).map_err(io::Error::other)
 }
 
-impl Binary {
+impl MenagerieBinary {
     /// Uses an existing executable, such as an older build to compare with.
     pub fn at(path: impl Into<PathBuf>) -> Self {
-        Binary { path: path.into(), server_env: Vec::new() }
+        MenagerieBinary { path: path.into(), server_env: Vec::new() }
     }
 
     /// Makes servers use jemalloc, as the book's systemd unit does. If jemalloc is not installed, the loader prints a
@@ -76,18 +77,18 @@ impl Binary {
     }
 }
 
-fn build(profile: Profile) -> io::Result<PathBuf> {
+fn build(profile: CargoProfile) -> io::Result<PathBuf> {
     if let Some(path) = std::env::var_os("MENAGERIE_BINARY") {
         return Ok(path.into());
     }
     let arguments = match profile {
         // Cargo sets this variable for the package's tests, and their child processes inherit it.
-        Profile::Dev => match std::env::var_os("CARGO_BIN_EXE_menagerie-under-test") {
+        CargoProfile::Dev => match std::env::var_os("CARGO_BIN_EXE_menagerie-under-test") {
             Some(path) => return Ok(path.into()),
             // A dev build can reuse the artifacts that were built for the calling program.
             None => &["build", "-p", "menagerie"][..],
         },
-        Profile::Release => &["build", "--release", "-p", "menagerie"],
+        CargoProfile::Release => &["build", "--release", "-p", "menagerie"],
     };
     let built = cargo::executables(arguments)?.pop();
     built.map(|binary| binary.path).ok_or_else(|| io::Error::other("`cargo build` produced no menagerie binary"))

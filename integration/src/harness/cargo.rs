@@ -12,7 +12,7 @@ use crate::workspace;
 
 /// An executable that Cargo has built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Executable {
+pub struct BuiltExecutable {
     /// The target name: the name of the binary or of the test file.
     pub name: String,
     /// The path of the executable.
@@ -23,7 +23,7 @@ pub struct Executable {
 
 /// Runs Cargo with `arguments` (`build` or `test --no-run`, plus a target selection) and returns the selected
 /// executables.
-pub fn executables(arguments: &[&str]) -> io::Result<Vec<Executable>> {
+pub fn executables(arguments: &[&str]) -> io::Result<Vec<BuiltExecutable>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     let mut command = Command::new(cargo);
     command.current_dir(workspace::root()).stdin(Stdio::null()).stderr(Stdio::inherit());
@@ -38,7 +38,7 @@ pub fn executables(arguments: &[&str]) -> io::Result<Vec<Executable>> {
         let path = message.get("executable")?.as_str()?.into();
         let target = message.get("target")?;
         let source = target.get("src_path")?.as_str()?.into();
-        Some(Executable { name: target.get("name")?.as_str()?.to_owned(), path, source })
+        Some(BuiltExecutable { name: target.get("name")?.as_str()?.to_owned(), path, source })
     });
     Ok(built.collect())
 }

@@ -12,23 +12,23 @@ use tempfile::TempDir;
 pub struct CertificateAuthority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: Arc<TempDir>,
-    key_type: KeyType,
+    key_type: KeyAlgorithm,
 }
 
 /// A key algorithm.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum KeyType {
+pub enum KeyAlgorithm {
     /// ECDSA on the curve P-256
     P256,
     /// RSA with 2048 bits
     Rsa2048,
 }
 
-impl KeyType {
+impl KeyAlgorithm {
     fn generate(self) -> Result<KeyPair, rcgen::Error> {
         match self {
-            KeyType::P256 => KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256),
-            KeyType::Rsa2048 => KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256),
+            KeyAlgorithm::P256 => KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256),
+            KeyAlgorithm::Rsa2048 => KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256),
         }
     }
 }
@@ -51,11 +51,11 @@ impl CertificateAndKey {
 impl CertificateAuthority {
     /// Creates a root CA with P-256 keys.
     pub fn new() -> io::Result<Self> {
-        Self::with_key_type(KeyType::P256)
+        Self::with_key_type(KeyAlgorithm::P256)
     }
 
     /// Creates a root CA that uses `key_type` for its own key and for the keys that it issues.
-    pub fn with_key_type(key_type: KeyType) -> io::Result<Self> {
+    pub fn with_key_type(key_type: KeyAlgorithm) -> io::Result<Self> {
         let issuer = key_type.generate().and_then(|key| CertifiedIssuer::self_signed(ca_params("Test Authority"), key));
         let folder = Arc::new(tempfile::tempdir()?);
         Ok(CertificateAuthority { issuer: issuer.map_err(io::Error::other)?, folder, key_type })

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 /// Tracks when writes are acknowledged. Several writers can share one meter.
 #[derive(Debug, Default)]
 pub struct DowntimeMeter {
-    state: Mutex<State>,
+    state: Mutex<DowntimeState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct DowntimeState {
     acknowledged: u64,
     last_ack: Option<Instant>,
     longest: Duration,
@@ -64,7 +64,7 @@ impl DowntimeMeter {
         state.longest = Duration::ZERO;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, DowntimeState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use menagerie_core::wire::Id;
 use serde_json::Value;
 
-use super::ensemble::{EnsembleBuilder, WAIT_TIMEOUT};
-use super::server::Server;
-use super::software::Software;
+use super::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
+use super::server::ServerProcess;
+use super::software::ServerSoftware;
 use crate::port;
 
 /// The `user:password` of the super user on the servers that this module starts.
 pub const SUPER_USER: &str = "super:open sesame";
 
-/// An HTTP port on 127.0.0.1.
+/// The HTTP port of an admin server on 127.0.0.1, with methods that send requests to it.
 #[derive(Clone, Copy, Debug)]
-pub struct HttpPort(pub u16);
+pub struct AdminPort(pub u16);
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -31,26 +31,26 @@ pub struct HttpResponse {
 }
 
 /// Starts a standalone Menagerie server with an admin port, the [`SUPER_USER`], and `extra_settings`.
-pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(Server, HttpPort)> {
-    let http = HttpPort(port::free()?);
+pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(ServerProcess, AdminPort)> {
+    let http = AdminPort(port::free()?);
     let defaults = http.settings();
     let mut settings: Vec<(&str, &str)> = defaults.iter().map(|(key, value)| (*key, value.as_str())).collect();
     settings.retain(|(key, _)| extra_settings.iter().all(|(given, _)| given != key));
     settings.extend(extra_settings);
-    Ok((Server::start_with(Software::menagerie()?, &settings)?, http))
+    Ok((ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?, http))
 }
 
 /// Returns a builder for three Menagerie members with admin ports and the super user, and the ports in member order.
-pub fn three_members() -> io::Result<(EnsembleBuilder, [HttpPort; 3])> {
-    let ports = [HttpPort(port::free()?), HttpPort(port::free()?), HttpPort(port::free()?)];
-    let mut builder = EnsembleBuilder::three(&Software::menagerie()?)?;
+pub fn three_members() -> io::Result<(ProcessEnsembleBuilder, [AdminPort; 3])> {
+    let ports = [AdminPort(port::free()?), AdminPort(port::free()?), AdminPort(port::free()?)];
+    let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?;
     for (http, id) in ports.iter().zip(1..) {
         builder = http.settings().iter().fold(builder, |builder, (key, value)| builder.set_for(id, key, value));
     }
     Ok((builder, ports))
 }
 
-impl HttpPort {
+impl AdminPort {
     /// Sends a GET request without credentials.
     pub fn get(self, path: &str) -> io::Result<HttpResponse> {
         self.send("GET", path, None, &[])

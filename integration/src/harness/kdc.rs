@@ -7,7 +7,7 @@ use std::{env, fs, io, thread};
 
 use tempfile::TempDir;
 
-use super::binary::Binary;
+use super::binary::MenagerieBinary;
 use super::requirement;
 use crate::{port, workspace};
 
@@ -31,7 +31,7 @@ const PRINCIPALS: [&str; 6] = [
 #[derive(Debug)]
 pub struct Kdc {
     /// A Menagerie binary with Kerberos support.
-    pub binary: Binary,
+    pub binary: MenagerieBinary,
     folder: TempDir,
     port: u16,
     child: Option<Child>,
@@ -42,9 +42,10 @@ impl Kdc {
     /// [`requirement`]).
     pub fn find() -> io::Result<Option<Self>> {
         let is_installed = ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local"].iter().all(|file| Path::new(file).exists());
-        let Some(binary) = env::var_os(BINARY_ENV_VAR).filter(|_| is_installed).map(Binary::at) else {
+        let Some(binary) = env::var_os(BINARY_ENV_VAR).filter(|_| is_installed).map(MenagerieBinary::at) else {
             let reason = format!(
-                "no KDC is installed (Debian: krb5-kdc, krb5-admin-server), or {BINARY_ENV_VAR} is unset (`just kerberos`)"
+                "no KDC is installed (Debian: krb5-kdc, krb5-admin-server), \
+                 or {BINARY_ENV_VAR} is unset (`just kerberos`)"
             );
             return requirement::skip_or_fail(REQUIREMENT, &reason).map(|()| None);
         };

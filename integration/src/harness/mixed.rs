@@ -3,8 +3,8 @@
 
 use std::io;
 
-use super::ensemble::{Ensemble, EnsembleBuilder, Member};
-use super::software::Software;
+use super::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
+use super::software::ServerSoftware;
 
 /// The composition of a mixed ensemble. Each member is one letter: `o` for Menagerie, `t` for ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,31 +32,31 @@ pub const MIXED_LAYOUTS: [MixedLayout; 6] = [
 #[derive(Clone, Debug)]
 pub struct SoftwarePair {
     /// Menagerie, the letter `o` in a layout.
-    pub menagerie: Software,
+    pub menagerie: ServerSoftware,
     /// ZooKeeper, the letter `t` in a layout.
-    pub zookeeper: Software,
+    pub zookeeper: ServerSoftware,
 }
 
 impl SoftwarePair {
     /// Finds both servers. Prints a skip notice and returns `None` if ZooKeeper is not installed (see
     /// [`super::requirement`]).
     pub fn find() -> io::Result<Option<Self>> {
-        let Some(zookeeper) = Software::zookeeper()? else { return Ok(None) };
-        Ok(Some(SoftwarePair { menagerie: Software::menagerie()?, zookeeper }))
+        let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(None) };
+        Ok(Some(SoftwarePair { menagerie: ServerSoftware::menagerie()?, zookeeper }))
     }
 
     /// Returns a builder with one member for each of `letters`.
-    pub fn builder(&self, letters: &str) -> io::Result<EnsembleBuilder> {
+    pub fn builder(&self, letters: &str) -> io::Result<ProcessEnsembleBuilder> {
         let software = |letter| if letter == 'o' { self.menagerie.clone() } else { self.zookeeper.clone() };
-        EnsembleBuilder::new(&letters.chars().map(software).collect::<Vec<_>>())
+        ProcessEnsembleBuilder::new(&letters.chars().map(software).collect::<Vec<_>>())
     }
 }
 
 /// Returns the layout letter of a member's software.
-pub fn letter(member: &Member) -> char {
+pub fn letter(member: &MemberProcess) -> char {
     match member.software() {
-        Software::Menagerie(_) => 'o',
-        Software::ZooKeeper(_) => 't',
+        ServerSoftware::Menagerie(_) => 'o',
+        ServerSoftware::ZooKeeper(_) => 't',
     }
 }
 
@@ -68,7 +68,7 @@ impl MixedLayout {
     }
 
     /// Returns a builder for an ensemble with this layout.
-    pub fn builder(&self, pair: &SoftwarePair) -> io::Result<EnsembleBuilder> {
+    pub fn builder(&self, pair: &SoftwarePair) -> io::Result<ProcessEnsembleBuilder> {
         let letters = [self.voters, self.observers].concat();
         let mut builder = pair.builder(&letters)?;
         for id in self.voters.len() + 1..=letters.len() {
@@ -78,14 +78,14 @@ impl MixedLayout {
     }
 
     /// Starts the ensemble and ensures that the intended software leads.
-    pub fn start(&self, builder: EnsembleBuilder) -> io::Result<Ensemble> {
+    pub fn start(&self, builder: ProcessEnsembleBuilder) -> io::Result<ProcessEnsemble> {
         let mut ensemble = builder.start()?;
         self.ensure_leader(&mut ensemble)?;
         Ok(ensemble)
     }
 
     /// Restarts leaders until one runs the intended software, and returns its id.
-    pub fn ensure_leader(&self, ensemble: &mut Ensemble) -> io::Result<i64> {
+    pub fn ensure_leader(&self, ensemble: &mut ProcessEnsemble) -> io::Result<i64> {
         for _ in 0..10 {
             let leader = ensemble.wait_until_all_serve()?;
             if letter(ensemble.member(leader)) == self.leader {
@@ -101,7 +101,7 @@ impl MixedLayout {
 
     /// Returns a member for clients to connect to: one that runs different software from the leader, preferably an
     /// observer.
-    pub fn client_member(&self, ensemble: &Ensemble) -> io::Result<i64> {
+    pub fn client_member(&self, ensemble: &ProcessEnsemble) -> io::Result<i64> {
         let leader = ensemble.leader();
         let others = ensemble.members().iter().rev().filter(|member| Some(member.spec().id) != leader);
         let mut ids = others.filter(|member| letter(member) != self.leader).map(|member| member.spec().id);

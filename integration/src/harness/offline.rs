@@ -20,7 +20,7 @@ pub struct ToolOutput {
 
 /// Runs `menagerie ARGS… FILES…`.
 pub fn run(args: &[&str], files: &[&Path]) -> io::Result<ToolOutput> {
-    let output = binary::binary(binary::Profile::Dev)?.command().args(args).args(files).output()?;
+    let output = binary::binary(binary::CargoProfile::Dev)?.command().args(args).args(files).output()?;
     Ok(ToolOutput {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),

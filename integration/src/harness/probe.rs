@@ -7,18 +7,18 @@
 use std::io;
 
 use bytes::Bytes;
-use menagerie_core::security::sasl::{Login, SaslService};
+use menagerie_core::security::sasl::{DigestLogin, SaslService};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathOnly, PathRequest,
-    PathVersion, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent, WhoAmIResponse, xid,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathRecord, PathRequest,
+    PathVersionRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent, WhoAmIResponse, xid,
 };
-use menagerie_core::wire::{ErrorCode, EventKind, OpCode, Secret, Stat};
+use menagerie_core::wire::{ErrorCode, OpCode, Secret, Stat, WatchEventType};
 
-use super::raw::{self, Empty, RawConnection, create_request, invalid, set_data_request};
-use super::server::Server;
-use super::software::Software;
+use super::raw::{self, EmptyBody, RawConnection, create_request, invalid, set_data_request};
+use super::server::ServerProcess;
+use super::software::ServerSoftware;
 use crate::TestResult;
 
 const SESSION_TIMEOUT_MS: i32 = 600_000;
@@ -68,7 +68,7 @@ impl ProbeSession {
 
     /// Authenticates with SASL and returns the last reply, formatted. The session must have no watches.
     pub fn sasl_login(&mut self, user: &str, password: &'static str) -> io::Result<String> {
-        let login = Login::new(user, password);
+        let login = DigestLogin::new(user, password);
         let (header, challenge) = self.send_token(Secret::default())?;
         let Some(challenge) = challenge.filter(|_| header.err == 0) else {
             return self.format_reply(&header, SASL, &NO_TOKEN);
@@ -91,13 +91,14 @@ impl ProbeSession {
     /// Returns the watch events since the last call in arrival order, each as `kind path`. Pings the server first, so
     /// that all earlier events have arrived.
     pub fn take_events(&mut self) -> io::Result<Vec<String>> {
-        self.send_raw(xid::PING, OpCode::Ping.code(), &Empty)?;
+        self.send_raw(xid::PING, OpCode::Ping.code(), &EmptyBody)?;
         Ok(std::mem::take(&mut self.events))
     }
 
     fn record_event(&mut self, body: &Bytes) -> io::Result<()> {
         let event = WatcherEvent::from_bytes(body).map_err(invalid)?;
-        let kind = EventKind::from_i32(event.kind).map_or_else(|| event.kind.to_string(), |kind| format!("{kind:?}"));
+        let kind =
+            WatchEventType::from_i32(event.kind).map_or_else(|| event.kind.to_string(), |kind| format!("{kind:?}"));
         self.events.push(format!("{kind} {}", event.path));
         Ok(())
     }
@@ -115,7 +116,7 @@ impl ProbeSession {
 
     fn format_body(&self, op: OpCode, body: &Bytes) -> Result<String, DecodeError> {
         Ok(match op {
-            OpCode::Create | OpCode::Sync => PathOnly::from_bytes(body)?.path,
+            OpCode::Create | OpCode::Sync => PathRecord::from_bytes(body)?.path,
             OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
                 let Create2Response { path, stat } = Create2Response::from_bytes(body)?;
                 format!("{path} {}", self.format_stat(&stat))
@@ -188,7 +189,7 @@ pub struct ProbeScript {
 
 impl ProbeScript {
     /// Opens a session.
-    pub fn new(server: &Server) -> TestResult<Self> {
+    pub fn new(server: &ServerProcess) -> TestResult<Self> {
         let port = server.port();
         Ok(Self { port, probe: ProbeSession::open(port)?, lines: Vec::new() })
     }
@@ -248,7 +249,7 @@ impl ProbeScript {
 
     /// Sends `delete` without a version check.
     pub fn delete(&mut self, path: &str) -> TestResult {
-        self.send(&format!("delete {path}"), OpCode::Delete, &PathVersion { path: path.into(), version: -1 })
+        self.send(&format!("delete {path}"), OpCode::Delete, &PathVersionRequest { path: path.into(), version: -1 })
     }
 
     /// Sends `getData` without a watch.
@@ -258,12 +259,12 @@ impl ProbeScript {
 
     /// Sends `getACL`.
     pub fn get_acl(&mut self, path: &str) -> TestResult {
-        self.send(&format!("getACL {path}"), OpCode::GetAcl, &PathOnly { path: path.into() })
+        self.send(&format!("getACL {path}"), OpCode::GetAcl, &PathRecord { path: path.into() })
     }
 
     /// Sends `whoAmI`.
     pub fn who_am_i(&mut self) -> TestResult {
-        self.send("whoAmI", OpCode::WhoAmI, &Empty)
+        self.send("whoAmI", OpCode::WhoAmI, &EmptyBody)
     }
 
     /// Records the watch events since the last call as one line.
@@ -288,14 +289,14 @@ impl ProbeScript {
 /// Panics if any reply differs between the servers.
 pub fn compare(settings: &[(&str, &str)], script: impl Fn(&mut ProbeScript) -> TestResult) -> TestResult<Vec<String>> {
     let settings: Vec<_> = settings.iter().copied().chain([LONG_SESSIONS]).collect();
-    let run = |software: Software| -> TestResult<Vec<String>> {
-        let server = Server::start_with(software, &settings)?;
+    let run = |software: ServerSoftware| -> TestResult<Vec<String>> {
+        let server = ServerProcess::start_with(software, &settings)?;
         let mut steps = ProbeScript::new(&server)?;
         script(&mut steps).map_err(|error| format!("after {:#?}: {error}\n{}", steps.lines, server.log_tail()))?;
         Ok(steps.lines)
     };
-    let menagerie = run(Software::menagerie()?)?;
-    if let Some(software) = Software::zookeeper()? {
+    let menagerie = run(ServerSoftware::menagerie()?)?;
+    if let Some(software) = ServerSoftware::zookeeper()? {
         let zookeeper = run(software)?;
         let differ: Vec<_> =
             menagerie.iter().zip(&zookeeper).filter(|(menagerie, zookeeper)| menagerie != zookeeper).collect();

@@ -38,14 +38,14 @@ impl Drop for KillOnDrop {
 /// A restartable background process whose output is appended to `server.log` in its working directory. It is killed on
 /// drop.
 #[derive(Debug)]
-pub(crate) struct Daemon {
+pub(crate) struct RestartableProcess {
     home: PathBuf,
     child: Option<KillOnDrop>,
 }
 
-impl Daemon {
+impl RestartableProcess {
     pub(crate) fn new(home: PathBuf) -> Self {
-        Daemon { home, child: None }
+        RestartableProcess { home, child: None }
     }
 
     pub(crate) fn start(&mut self, mut command: Command) -> io::Result<()> {
@@ -101,7 +101,9 @@ impl Daemon {
     }
 }
 
-/// Sends `signal` (`TERM`, `STOP` or `CONT`) to the process `pid`. The standard library can only send `SIGKILL`.
+/// Sends a signal to the process `pid`. `signal` is a name without the `SIG` prefix, such as `TERM` or `STOP`.
+///
+/// The standard library can only send `SIGKILL`, and only to a child process.
 pub fn signal(pid: u32, signal: &str) -> io::Result<()> {
     // Use the shell builtin, because not every machine has a `kill` executable.
     let status = Command::new("sh").args(["-c", &format!("kill -{signal} {pid}")]).stdin(Stdio::null()).status()?;

@@ -1,14 +1,14 @@
 //! The raw protocol client of the tests. It can send anything: whole frames, partial frames and garbage. It never pings
 //! or reconnects by itself.
 //!
-//! [`RawConnection`] blocks. [`AsyncSession`] is for programs that need thousands of connections.
+//! [`RawConnection`] blocks. [`AsyncRawSession`] is for programs that need thousands of connections.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::wire::jute::{Decode, DecodeError, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, ReplyHeader, RequestHeader, SetDataRequest,
 };
@@ -22,9 +22,9 @@ pub const MAX_FRAME: usize = 64 << 20;
 
 /// The body of a request that has none, such as a ping.
 #[derive(Debug, Clone, Copy)]
-pub struct Empty;
+pub struct EmptyBody;
 
-impl Encode for Empty {
+impl Encode for EmptyBody {
     fn encode(&self, _: &mut BytesMut) {}
 }
 
@@ -71,7 +71,7 @@ pub fn invalid(error: DecodeError) -> io::Error {
 }
 
 fn split_reply(reply: &Bytes) -> io::Result<(ReplyHeader, Bytes)> {
-    let mut reader = Reader::new(reply);
+    let mut reader = JuteReader::new(reply);
     let header = ReplyHeader::decode(&mut reader).map_err(invalid)?;
     Ok((header, reply.slice(reply.len() - reader.remaining()..)))
 }
@@ -170,14 +170,14 @@ impl RawConnection {
 
 /// An asynchronous connection with an open session and no I/O timeouts.
 #[derive(Debug)]
-pub struct AsyncSession {
+pub struct AsyncRawSession {
     /// The session id.
     pub id: i64,
     stream: tokio::net::TcpStream,
     input: BytesMut,
 }
 
-impl AsyncSession {
+impl AsyncRawSession {
     /// Connects to `address` and opens a session.
     pub async fn open(address: SocketAddr, timeout_ms: i32) -> io::Result<Self> {
         let mut stream = tokio::net::TcpStream::connect(address).await?;

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use tempfile::TempDir;
 
-use super::software::Software;
+use super::software::ServerSoftware;
 use super::{four_letter, process, wait};
 use crate::port;
 
@@ -18,27 +18,27 @@ const START_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A standalone server under test. Dropping it kills the process and deletes its directory.
 #[derive(Debug)]
-pub struct Server {
-    software: Software,
+pub struct ServerProcess {
+    software: ServerSoftware,
     /// Declared before `home`, so that the process is killed before its directory is removed.
-    process: process::Daemon,
+    process: process::RestartableProcess,
     home: TempDir,
     port: u16,
 }
 
-impl Server {
+impl ServerProcess {
     /// Starts `software` on an empty directory with `tickTime=500`, and waits until it serves.
-    pub fn start(software: Software) -> io::Result<Self> {
+    pub fn start(software: ServerSoftware) -> io::Result<Self> {
         Self::start_with(software, &[])
     }
 
     /// Like `start`, with extra `zoo.cfg` keys and values. They override the harness's defaults.
-    pub fn start_with(software: Software, settings: &[(&str, &str)]) -> io::Result<Self> {
+    pub fn start_with(software: ServerSoftware, settings: &[(&str, &str)]) -> io::Result<Self> {
         Self::start_from(software, settings, &[])
     }
 
     /// Like `start_with`, but first copies the given transaction logs and snapshots into the data directory.
-    pub fn start_from(software: Software, settings: &[(&str, &str)], files: &[PathBuf]) -> io::Result<Self> {
+    pub fn start_from(software: ServerSoftware, settings: &[(&str, &str)], files: &[PathBuf]) -> io::Result<Self> {
         let home = tempfile::Builder::new().prefix("menagerie-test-").tempdir()?;
         let port = port::free()?;
         let version_dir = home.path().join("data/version-2");
@@ -46,7 +46,8 @@ impl Server {
         for file in files {
             fs::copy(file, version_dir.join(file.file_name().unwrap_or_default()))?;
         }
-        let mut server = Self { software, process: process::Daemon::new(home.path().to_owned()), home, port };
+        let mut server =
+            Self { software, process: process::RestartableProcess::new(home.path().to_owned()), home, port };
         fs::write(server.config_path(), zoo_cfg(&server.data_dir(), port, settings))?;
         server.start_again()?;
         Ok(server)
@@ -68,7 +69,7 @@ impl Server {
     }
 
     /// Returns the software that the server runs.
-    pub fn software(&self) -> &Software {
+    pub fn software(&self) -> &ServerSoftware {
         &self.software
     }
 
@@ -87,7 +88,7 @@ impl Server {
         self.process.log()
     }
 
-    /// Returns the last lines of [`Server::log`], for a failure message. The whole log may be tens of kilobytes.
+    /// Returns the last lines of [`ServerProcess::log`], for a failure message. The whole log may be tens of kilobytes.
     pub fn log_tail(&self) -> String {
         self.process.log_tail(30)
     }
@@ -123,7 +124,7 @@ impl Server {
     }
 
     /// Starts `software` on the same directory and port. Stop the server first.
-    pub fn start_again_as(&mut self, software: Software) -> io::Result<()> {
+    pub fn start_again_as(&mut self, software: ServerSoftware) -> io::Result<()> {
         self.software = software;
         self.start_again()
     }

@@ -9,17 +9,17 @@ use super::zookeeper::ZooKeeperInstall;
 
 /// A server implementation that is available on this machine.
 #[derive(Clone, Debug)]
-pub enum Software {
+pub enum ServerSoftware {
     /// `menagerie server`, from this workspace.
-    Menagerie(binary::Binary),
+    Menagerie(binary::MenagerieBinary),
     /// Apache ZooKeeper 3.8.0 from Debian's packages.
     ZooKeeper(ZooKeeperInstall),
 }
 
-impl Software {
+impl ServerSoftware {
     /// Returns Menagerie, built with the `dev` profile like the tests.
     pub fn menagerie() -> io::Result<Self> {
-        binary::binary(binary::Profile::Dev).map(Self::Menagerie)
+        binary::binary(binary::CargoProfile::Dev).map(Self::Menagerie)
     }
 
     /// Returns ZooKeeper. Prints a skip notice and returns `None` if it is not installed (see [`super::requirement`]).

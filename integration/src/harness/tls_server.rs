@@ -11,16 +11,16 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 
-use super::certificates::{CertificateAuthority, KeyType};
-use super::server::Server;
-use super::software::Software;
+use super::certificates::{CertificateAuthority, KeyAlgorithm};
+use super::server::ServerProcess;
+use super::software::ServerSoftware;
 use super::wait;
 use crate::{TestResult, port};
 
 /// A test server with a TLS port in addition to its plaintext port.
 pub struct TlsServer {
     /// The server process.
-    pub server: Server,
+    pub server: ServerProcess,
     /// The server's `secureClientPort`.
     pub port: u16,
     /// The CA that the server and its clients trust.
@@ -29,12 +29,16 @@ pub struct TlsServer {
 
 impl TlsServer {
     /// Starts a server with P-256 keys and the extra `zoo.cfg` `settings`, and waits until it serves.
-    pub fn start(software: Software, settings: &[(&str, &str)]) -> TestResult<Self> {
-        Self::start_with_key_type(software, settings, KeyType::P256)
+    pub fn start(software: ServerSoftware, settings: &[(&str, &str)]) -> TestResult<Self> {
+        Self::start_with_key_type(software, settings, KeyAlgorithm::P256)
     }
 
     /// Like `start`, but the CA, the server and the clients use keys of `key_type`.
-    pub fn start_with_key_type(software: Software, settings: &[(&str, &str)], key_type: KeyType) -> TestResult<Self> {
+    pub fn start_with_key_type(
+        software: ServerSoftware,
+        settings: &[(&str, &str)],
+        key_type: KeyAlgorithm,
+    ) -> TestResult<Self> {
         let authority = CertificateAuthority::with_key_type(key_type)?;
         let port = port::free()?;
         let tls = [
@@ -44,7 +48,7 @@ impl TlsServer {
             ("ssl.keyStore.location", &authority.key_store("server")?.display().to_string()),
             ("ssl.trustStore.location", &authority.trust_store()?.display().to_string()),
         ];
-        let server = Server::start_with(software, &[&tls, settings].concat())?;
+        let server = ServerProcess::start_with(software, &[&tls, settings].concat())?;
         // ZooKeeper opens the TLS port after the plaintext port.
         let _ = wait::until(Duration::from_mins(1), || TcpStream::connect(("127.0.0.1", port)).is_ok());
         Ok(TlsServer { server, port, authority })

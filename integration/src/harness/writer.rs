@@ -19,7 +19,7 @@ const CREATES_PER_BATCH: usize = 8;
 
 /// The outcome of a write, as far as the client knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum WriteOutcome {
+enum ObservedWriteOutcome {
     /// The create succeeded and returned this path.
     Acknowledged(String),
     /// The connection was lost before the reply.
@@ -30,7 +30,7 @@ enum WriteOutcome {
 
 /// A session that writes continuously and can verify its writes afterwards.
 #[derive(Debug)]
-pub struct Writer {
+pub struct VerifyingWriter {
     client: Client,
     /// The session id at the start, which must never change.
     session: i64,
@@ -39,7 +39,7 @@ pub struct Writer {
     /// The parent of the znodes created in the current round.
     parent: String,
     payloads_used: u64,
-    created: BTreeMap<String, WriteOutcome>,
+    created: BTreeMap<String, ObservedWriteOutcome>,
     counter: ExpectedVersion,
     meter: Arc<DowntimeMeter>,
 }
@@ -54,7 +54,7 @@ struct ExpectedVersion {
     unknown: i32,
 }
 
-impl Writer {
+impl VerifyingWriter {
     /// Connects and creates the writer's znodes: `/NAME`, `/NAME/counter` and the ephemeral `/NAME/alive`.
     pub async fn connect(hosts: &str, name: &str) -> Result<Self, Error> {
         Self::with_client(Client::builder().hosts(hosts).session_timeout(crate::LONG_SESSION).connect().await?, name)
@@ -108,7 +108,7 @@ impl Writer {
                 let outcome = match call.await {
                     Ok(node) => {
                         self.meter.record_ack(sent_at);
-                        WriteOutcome::Acknowledged(node.path)
+                        ObservedWriteOutcome::Acknowledged(node.path)
                     }
                     Err(error) => outcome_of_error(error)?,
                 };
@@ -116,7 +116,7 @@ impl Writer {
             }
             match set.await.map_err(outcome_of_error) {
                 Ok(_) => self.counter.acknowledged += 1,
-                Err(Ok(WriteOutcome::Unknown)) => self.counter.unknown += 1,
+                Err(Ok(ObservedWriteOutcome::Unknown)) => self.counter.unknown += 1,
                 Err(outcome) => {
                     outcome?;
                 }
@@ -127,7 +127,7 @@ impl Writer {
 
     /// Returns the number of creates acknowledged in this round.
     pub fn acknowledged(&self) -> usize {
-        self.created.values().filter(|outcome| matches!(outcome, WriteOutcome::Acknowledged(_))).count()
+        self.created.values().filter(|outcome| matches!(outcome, ObservedWriteOutcome::Acknowledged(_))).count()
     }
 
     /// Compares the server's znodes with the outcomes recorded in this round, and returns one line per violation.
@@ -137,9 +137,9 @@ impl Writer {
         for (payload, outcome) in &self.created {
             let paths: &[String] = found.get(payload).map_or(&[], Vec::as_slice);
             let is_valid = match outcome {
-                WriteOutcome::Acknowledged(path) => paths == std::slice::from_ref(path),
-                WriteOutcome::Unknown => paths.len() <= 1,
-                WriteOutcome::NotSent => paths.is_empty(),
+                ObservedWriteOutcome::Acknowledged(path) => paths == std::slice::from_ref(path),
+                ObservedWriteOutcome::Unknown => paths.len() <= 1,
+                ObservedWriteOutcome::NotSent => paths.is_empty(),
             };
             if !is_valid {
                 violations.push(format!("write {payload} had the outcome {outcome:?}, but was found at {paths:?}"));
@@ -173,22 +173,22 @@ impl Writer {
     }
 }
 
-/// Several [`Writer`]s that write in the background, in rounds.
+/// Several [`VerifyingWriter`]s that write in the background, in rounds.
 #[derive(Debug, Default)]
-pub struct Writers {
-    /// The writers. Empty between [`Writers::start_round`] and [`Writers::stop`].
-    pub idle: Vec<Writer>,
-    running: JoinSet<Result<Writer, Error>>,
+pub struct WriterGroup {
+    /// The writers. Empty between [`WriterGroup::start_round`] and [`WriterGroup::stop`].
+    pub idle: Vec<VerifyingWriter>,
+    running: JoinSet<Result<VerifyingWriter, Error>>,
     stop: Arc<AtomicBool>,
     round: usize,
 }
 
-impl Writers {
+impl WriterGroup {
     /// Connects `count` writers, named `writer-0` and so on.
     pub async fn connect(hosts: &str, count: usize) -> Result<Self, Error> {
         let mut writers = Self::default();
         for number in 0..count {
-            writers.idle.push(Writer::connect(hosts, &format!("writer-{number}")).await?);
+            writers.idle.push(VerifyingWriter::connect(hosts, &format!("writer-{number}")).await?);
         }
         Ok(writers)
     }
@@ -211,10 +211,10 @@ impl Writers {
         while let Some(writer) = self.running.join_next().await {
             self.idle.push(writer??);
         }
-        Ok(self.idle.iter().map(Writer::acknowledged).sum())
+        Ok(self.idle.iter().map(VerifyingWriter::acknowledged).sum())
     }
 
-    /// Runs [`Writer::check`] for every writer. Call it after [`Writers::stop`].
+    /// Runs [`VerifyingWriter::check`] for every writer. Call it after [`WriterGroup::stop`].
     pub async fn check(&mut self, reader: &Client) -> Result<Vec<String>, Error> {
         // The reader's server may lag behind the leader.
         reader.sync("/").await?;
@@ -252,10 +252,10 @@ async fn payloads(reader: &Client, parent: &str) -> Result<BTreeMap<String, Vec<
 }
 
 /// Maps a connection loss to `Unknown` or `NotSent`. Any other error is returned and fails the test.
-fn outcome_of_error(error: Error) -> Result<WriteOutcome, Error> {
+fn outcome_of_error(error: Error) -> Result<ObservedWriteOutcome, Error> {
     match error {
-        error if error.may_have_applied() => Ok(WriteOutcome::Unknown),
-        error if error.is_connection_loss() => Ok(WriteOutcome::NotSent),
+        error if error.may_have_applied() => Ok(ObservedWriteOutcome::Unknown),
+        error if error.is_connection_loss() => Ok(ObservedWriteOutcome::NotSent),
         error => Err(error),
     }
 }

@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, MultiOutcome, Version};
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::{Error, Fenced, Held};
+use menagerie_recipes::{Error, FencedMulti, HeldResource};
 
-use super::failure::{Failure, Outcome, tolerate};
-use super::history::{Event, Journal, lock};
+use super::failure::{ScenarioFailure, ScenarioResult, tolerate};
+use super::history::{HistoryEvent, HistoryRecorder, lock};
 use super::hold::record_hold;
 
-/// The subject of the fact with which the simulation announces the end of the faults.
+/// The history subject under which the simulation announces that the fault phase is over.
 pub const FAULTS_OVER: &str = "faults-over";
 /// The interval at which actors poll for a condition.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One client of a recipe.
 #[derive(Debug)]
-pub struct Actor {
+pub struct RecipeActor {
     /// This actor's number, starting at 0.
     pub number: usize,
     /// The number of actors that take part in the settle phase.
@@ -28,8 +28,8 @@ pub struct Actor {
     /// The client of the current session. The runner replaces it when the session ends.
     pub client: Client,
     /// The history that this actor records in.
-    pub journal: Journal,
-    /// True in the settle phase, in which [`Actor::maybe_cancel`] never cancels.
+    pub journal: HistoryRecorder,
+    /// True in the settle phase, which follows the faults. [`RecipeActor::maybe_cancel`] then never cancels.
     pub is_settling: bool,
     rng: Mutex<fastrand::Rng>,
     stash: Mutex<Vec<Box<dyn Any + Send>>>,
@@ -40,10 +40,18 @@ pub fn fence_path(resource: &str) -> String {
     format!("/fence-{}", resource.replace('/', "-"))
 }
 
-impl Actor {
-    /// Creates an actor for the fault phase.
-    pub fn new(number: usize, actors: usize, client: Client, journal: Journal, rng: fastrand::Rng) -> Self {
-        Actor { number, actors, client, journal, is_settling: false, rng: Mutex::new(rng), stash: Mutex::default() }
+impl RecipeActor {
+    /// Creates an actor that starts in the fault phase, in which its calls are cancelled at random.
+    pub fn new(number: usize, actors: usize, client: Client, journal: HistoryRecorder, rng: fastrand::Rng) -> Self {
+        RecipeActor {
+            number,
+            actors,
+            client,
+            journal,
+            is_settling: false,
+            rng: Mutex::new(rng),
+            stash: Mutex::default(),
+        }
     }
 
     /// Returns the name under which this actor joins groups and elections.
@@ -52,31 +60,32 @@ impl Actor {
     }
 
     /// Returns a random number below `bound`.
-    pub fn below(&self, bound: usize) -> usize {
+    pub fn random_below(&self, bound: usize) -> usize {
         lock(&self.rng).usize(..bound)
     }
 
     /// Returns true with a probability of `1 / count`.
     pub fn one_in(&self, count: usize) -> bool {
-        self.below(count) == 0
+        self.random_below(count) == 0
     }
 
     /// Returns a random element of a slice, which must not be empty.
     pub fn choose<T: Clone>(&self, choices: &[T]) -> T {
-        choices[self.below(choices.len())].clone()
+        choices[self.random_below(choices.len())].clone()
     }
 
     /// Returns a random duration of up to `max_ms` milliseconds.
-    pub fn up_to(&self, max_ms: u64) -> Duration {
+    pub fn random_duration(&self, max_ms: u64) -> Duration {
         Duration::from_millis(lock(&self.rng).u64(..=max_ms))
     }
 
     /// Sleeps for up to `max_ms` milliseconds.
     pub async fn idle(&self, max_ms: u64) {
-        tokio::time::sleep(self.up_to(max_ms)).await;
+        tokio::time::sleep(self.random_duration(max_ms)).await;
     }
 
-    /// Returns whether the faults have stopped. The storm drops a running step at that point instead.
+    /// Returns whether the fault phase is over. In the storm test this is only true in the settle phase, because that
+    /// runner ends a running step by dropping it.
     pub fn faults_are_over(&self) -> bool {
         self.is_settling || !self.journal.facts(FAULTS_OVER).is_empty()
     }
@@ -94,7 +103,7 @@ impl Actor {
     }
 
     /// Creates the persistent znodes that do not exist yet.
-    pub async fn create_all(&self, paths: &[String]) -> Outcome {
+    pub async fn create_all(&self, paths: &[String]) -> ScenarioResult {
         let requests = paths.iter().map(|path| self.client.create(path, "", CreateMode::Persistent));
         for result in futures_util::future::join_all(requests).await {
             result.map(drop).or_else(|error| if error.is_node_exists() { Ok(()) } else { Err(error) })?;
@@ -103,23 +112,23 @@ impl Actor {
     }
 
     /// Awaits a call, but in half of the cases cancels it after up to `max_ms` milliseconds.
-    pub fn maybe_cancel<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+    pub fn maybe_cancel<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
         call: F,
-    ) -> impl Future<Output = Outcome<T>> + use<T, E, F> {
+    ) -> impl Future<Output = ScenarioResult<T>> + use<T, E, F> {
         // Most replies arrive quickly, so some cancellations must come early enough to beat them.
         let max_ms = if self.one_in(3) { max_ms.min(20) } else { max_ms };
-        cancel_after((!self.is_settling && self.one_in(2)).then(|| self.up_to(max_ms)), Box::pin(call))
+        cancel_after((!self.is_settling && self.one_in(2)).then(|| self.random_duration(max_ms)), Box::pin(call))
     }
 
     /// Cancels a call after up to `max_ms` milliseconds. For calls that depend on other actors and may block.
-    pub fn cancel_within<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+    pub fn cancel_within<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
         call: F,
-    ) -> impl Future<Output = Outcome<T>> + use<T, E, F> {
-        cancel_after(Some(self.up_to(max_ms)), Box::pin(call))
+    ) -> impl Future<Output = ScenarioResult<T>> + use<T, E, F> {
+        cancel_after(Some(self.random_duration(max_ms)), Box::pin(call))
     }
 
     /// Records the start of a call, awaits it, and records its outcome if that is known.
@@ -131,76 +140,83 @@ impl Actor {
         (id, value): (i64, i64),
         call: impl Future<Output = Result<T, Error>>,
         result: impl FnOnce(&T) -> Option<i64>,
-    ) -> Outcome<T> {
-        self.journal.record(subject, Event::Invoked { id, value });
+    ) -> ScenarioResult<T> {
+        self.journal.record(subject, HistoryEvent::Invoked { id, value });
         let outcome = call.await.map_err(|error| self.classify_write_error(error));
         match outcome.as_ref().map(result) {
-            Ok(Some(value)) => self.journal.record(subject, Event::Done { id, value }),
-            Ok(None) | Err(Failure::Aborted(_)) => self.journal.record(subject, Event::Failed { id }),
+            Ok(Some(value)) => self.journal.record(subject, HistoryEvent::Done { id, value }),
+            Ok(None) | Err(ScenarioFailure::Aborted(_)) => self.journal.record(subject, HistoryEvent::Failed { id }),
             Err(_) => {}
         }
         outcome
     }
 
-    /// Combines [`Actor::record_call`] with [`Actor::maybe_cancel`], for calls that normally return quickly.
-    pub async fn operation<T>(
+    /// Combines [`RecipeActor::record_call`] with [`RecipeActor::maybe_cancel`], for calls that normally return
+    /// quickly.
+    pub async fn record_or_cancel<T>(
         &self,
         subject: &str,
         input: (i64, i64),
         call: impl Future<Output = Result<T, Error>>,
         result: impl FnOnce(&T) -> Option<i64>,
-    ) -> Outcome<T> {
+    ) -> ScenarioResult<T> {
         self.maybe_cancel(100, self.record_call(subject, input, call, result)).await
     }
 
-    /// Classifies the error of a write. The simulation checks every write against the transaction log, so it can
-    /// also accept an indeterminate outcome in a live session, and a conflict.
-    pub fn classify_write_error(&self, error: Error) -> Failure {
+    /// Classifies the error of a write as a `ScenarioFailure`. In the simulation, which checks every write against the
+    /// transaction log, an indeterminate outcome in a live session and a conflict are also tolerated.
+    pub fn classify_write_error(&self, error: Error) -> ScenarioFailure {
         match error {
-            Error::Timeout { .. } => Failure::Unknown(error.to_string()),
+            Error::Timeout { .. } => ScenarioFailure::Unknown(error.to_string()),
             // The error's source can be the connection loss that preceded the end of the session.
             Error::Indeterminate { .. } if self.journal.is_simulated() || self.client.state().is_final() => {
-                Failure::Unknown(error.to_string())
+                ScenarioFailure::Unknown(error.to_string())
             }
-            Error::Conflict { .. } if self.journal.is_simulated() => Failure::Aborted(error.to_string()),
+            Error::Conflict { .. } if self.journal.is_simulated() => ScenarioFailure::Aborted(error.to_string()),
             error => error.into(),
         }
     }
 
     /// Holds `share` units of `resource` for a random time, or until the guard is lost.
-    pub async fn hold(&self, resource: &str, share: i64, guard: &Held) {
+    pub async fn hold(&self, resource: &str, share: i64, guard: &HeldResource) {
         let max_ms = if self.journal.is_simulated() { 300 } else { 150 };
         record_hold(&self.journal, resource, share, guard, self.idle(max_ms)).await;
     }
 
     /// Writes a holder's token to the [`fence_path`] of `resource`. The service refuses a former holder.
-    pub async fn fenced_write(&self, resource: &str, fenced: Fenced, guard: &Held) -> Outcome {
+    pub async fn fenced_write(&self, resource: &str, fenced: FencedMulti, guard: &HeldResource) -> ScenarioResult {
         let token = guard.token().number();
         let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
         for outcome in tolerate(self.maybe_cancel(60, write).await)?.into_iter().flatten() {
             if let MultiOutcome::Set { stat } = outcome {
-                self.journal.record(resource, Event::Wrote { version: i64::from(stat.version), token });
+                self.journal.record(resource, HistoryEvent::Wrote { version: i64::from(stat.version), token });
             }
         }
         Ok(())
     }
 
     /// Gives up a guard in one of three ways: by dropping it, by a cancelled `release`, or by a completed one.
-    pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> Outcome
+    pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> ScenarioResult
     where
         R: Future<Output = Result<(), Error>>,
     {
-        match self.below(3) {
+        match self.random_below(3) {
             0 => Ok(()),
             1 => tolerate(self.cancel_within(20, release(guard)).await).map(drop),
             _ => tolerate(release(guard).await).map(drop),
         }
     }
 
-    /// Combines [`Actor::hold`] and [`Actor::release`].
-    pub async fn hold_and_release<G, R>(&self, resource: &str, share: i64, guard: G, release: fn(G) -> R) -> Outcome
+    /// Combines [`RecipeActor::hold`] and [`RecipeActor::release`].
+    pub async fn hold_and_release<G, R>(
+        &self,
+        resource: &str,
+        share: i64,
+        guard: G,
+        release: fn(G) -> R,
+    ) -> ScenarioResult
     where
-        G: Deref<Target = Held>,
+        G: Deref<Target = HeldResource>,
         R: Future<Output = Result<(), Error>>,
     {
         self.hold(resource, share, &guard).await;
@@ -224,11 +240,11 @@ impl Actor {
     }
 }
 
-async fn cancel_after<T, E: Into<Failure>>(
+async fn cancel_after<T, E: Into<ScenarioFailure>>(
     limit: Option<Duration>,
     call: impl Future<Output = Result<T, E>>,
-) -> Outcome<T> {
+) -> ScenarioResult<T> {
     let Some(limit) = limit else { return call.await.map_err(Into::into) };
     let result = tokio::time::timeout(limit, call).await;
-    result.map_err(|_| Failure::Unknown("cancelled".to_owned()))?.map_err(Into::into)
+    result.map_err(|_| ScenarioFailure::Unknown("cancelled".to_owned()))?.map_err(Into::into)
 }

@@ -7,7 +7,7 @@ use menagerie_recipes::Error;
 
 /// The reason why a scenario step ended early.
 #[derive(Debug)]
-pub enum Failure {
+pub enum ScenarioFailure {
     /// A call failed because of a fault or a timeout, and reported that it had no effect.
     Aborted(String),
     /// A call was cancelled or lost its session, and may have taken effect.
@@ -17,47 +17,47 @@ pub enum Failure {
 }
 
 /// The result of a scenario step.
-pub type Outcome<T = ()> = Result<T, Failure>;
+pub type ScenarioResult<T = ()> = Result<T, ScenarioFailure>;
 
-impl From<Error> for Failure {
+impl From<Error> for ScenarioFailure {
     fn from(error: Error) -> Self {
         let text = error.to_string();
         match error {
-            Error::SessionExpired | Error::Lost { .. } | Error::Timeout { .. } => Failure::Aborted(text),
+            Error::SessionExpired | Error::Lost { .. } | Error::Timeout { .. } => ScenarioFailure::Aborted(text),
             Error::Client(error) if error.is_retryable() || error.is_session_expired() || error.is_timeout() => {
-                Failure::Aborted(text)
+                ScenarioFailure::Aborted(text)
             }
-            Error::Indeterminate { .. } if error.is_session_over() => Failure::Unknown(text),
-            _ => Failure::Violation(text),
+            Error::Indeterminate { .. } if error.is_session_over() => ScenarioFailure::Unknown(text),
+            _ => ScenarioFailure::Violation(text),
         }
     }
 }
 
-impl From<client::Error> for Failure {
+impl From<client::Error> for ScenarioFailure {
     fn from(error: client::Error) -> Self {
         Error::from(error).into()
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for ScenarioFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Failure::Aborted(text) | Failure::Unknown(text) | Failure::Violation(text)) = self;
+        let (ScenarioFailure::Aborted(text) | ScenarioFailure::Unknown(text) | ScenarioFailure::Violation(text)) = self;
         f.write_str(text)
     }
 }
 
 /// Turns a failure that faults explain into `None`, so that only a violation remains an error.
-pub fn tolerate<T>(result: Result<T, impl Into<Failure>>) -> Outcome<Option<T>> {
+pub fn tolerate<T>(result: Result<T, impl Into<ScenarioFailure>>) -> ScenarioResult<Option<T>> {
     match result.map_err(Into::into) {
         Ok(value) => Ok(Some(value)),
-        Err(Failure::Aborted(_) | Failure::Unknown(_)) => Ok(None),
+        Err(ScenarioFailure::Aborted(_) | ScenarioFailure::Unknown(_)) => Ok(None),
         Err(violation) => Err(violation),
     }
 }
 
 /// Turns every error into a violation, for calls that must succeed despite faults.
-pub fn require<T>(result: Result<T, impl fmt::Display>) -> Outcome<T> {
-    result.map_err(|error| Failure::Violation(error.to_string()))
+pub fn require<T>(result: Result<T, impl fmt::Display>) -> ScenarioResult<T> {
+    result.map_err(|error| ScenarioFailure::Violation(error.to_string()))
 }
 
 /// Returns a violation with the formatted message unless the condition holds.
@@ -65,7 +65,7 @@ macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err($crate::scenarios::failure::Failure::Violation(format!($($message)+)));
+            return Err($crate::scenarios::failure::ScenarioFailure::Violation(format!($($message)+)));
         }
     };
 }

@@ -16,33 +16,33 @@ use super::clock;
 
 /// The name of the history file in the folder that the processes share.
 const FILE: &str = "history";
-/// The subject of the facts with which the simulation records the id of each session that ends.
+/// The history subject under which the simulation records the id of each session that ends.
 pub const SESSION_ENDED: &str = "session-ended";
 
 /// One entry of the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryLine {
-    /// The time of recording in nanoseconds, from [`Journal::now`].
+    /// The time of recording in nanoseconds, from [`HistoryRecorder::now`].
     pub at: i64,
     /// The client that recorded it. A restarted client has a new name.
     pub client: String,
     /// The subject, such as `lock` or `queue/17`.
     pub subject: String,
     /// The event.
-    pub event: Event,
+    pub event: HistoryEvent,
 }
 
-/// A recorded event. An `id` from [`Journal::id`] links the events of one hold or one call.
+/// A recorded event. An `id` from [`HistoryRecorder::id`] links the events of one hold or one call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum Event {
+pub enum HistoryEvent {
     /// The client holds `share` units of the subject under the fencing `token`, guaranteed up to the time `until`.
     Held { id: i64, token: i64, share: i64, until: i64 },
-    /// The hold belongs to `session`.
+    /// The hold with this `id` belongs to the ZooKeeper session `session`.
     Session { id: i64, session: i64 },
-    /// The hold is now guaranteed up to the time `until`.
+    /// The client is now guaranteed to hold the resource up to the time `until`.
     Valid { id: i64, until: i64 },
-    /// The hold has ended. It certainly lasted up to the time `at`.
+    /// The client no longer holds the resource. It certainly held it up to the time `at`.
     Ended { id: i64, at: i64 },
     /// The client starts a call with the argument `value`. Without a later event, its outcome is unknown.
     Invoked { id: i64, value: i64 },
@@ -50,11 +50,11 @@ pub enum Event {
     Done { id: i64, value: i64 },
     /// The call reported that it had no effect.
     Failed { id: i64 },
-    /// A fenced write under `token` succeeded, and gave the znode this `version`.
+    /// A write that was fenced by `token` succeeded, and gave the znode this `version`.
     Wrote { version: i64, token: i64 },
     /// The client read `value` at `position`, for example at an offset of a topic.
     Found { position: i64, value: i64 },
-    /// A statement that other actors can query during the run with [`Journal::facts`].
+    /// A statement that other actors can query during the run with [`HistoryRecorder::facts`].
     Fact(String),
     /// The client shuts down and closes its session, which ends its holds.
     Shutdown,
@@ -70,56 +70,56 @@ pub enum Event {
     Violation(String),
 }
 
-impl fmt::Display for Event {
+impl fmt::Display for HistoryEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Held { id, token, share, until } => write!(f, "held {id} {token} {share} {until}"),
-            Event::Valid { id, until } => write!(f, "valid {id} {until}"),
-            Event::Ended { id, at } => write!(f, "ended {id} {at}"),
-            Event::Invoked { id, value } => write!(f, "asked {id} {value}"),
-            Event::Done { id, value } => write!(f, "done {id} {value}"),
-            Event::Wrote { version, token } => write!(f, "wrote {version} {token}"),
-            Event::Found { position, value } => write!(f, "found {position} {value}"),
-            Event::Session { id, session } => write!(f, "session {id} {session}"),
-            Event::Failed { id } => write!(f, "failed {id}"),
-            Event::Shutdown => f.write_str("over"),
-            Event::StepStarted => f.write_str("begins"),
-            Event::Paused => f.write_str("paused"),
-            Event::Resumed => f.write_str("resumed"),
+            HistoryEvent::Held { id, token, share, until } => write!(f, "held {id} {token} {share} {until}"),
+            HistoryEvent::Valid { id, until } => write!(f, "valid {id} {until}"),
+            HistoryEvent::Ended { id, at } => write!(f, "ended {id} {at}"),
+            HistoryEvent::Invoked { id, value } => write!(f, "asked {id} {value}"),
+            HistoryEvent::Done { id, value } => write!(f, "done {id} {value}"),
+            HistoryEvent::Wrote { version, token } => write!(f, "wrote {version} {token}"),
+            HistoryEvent::Found { position, value } => write!(f, "found {position} {value}"),
+            HistoryEvent::Session { id, session } => write!(f, "session {id} {session}"),
+            HistoryEvent::Failed { id } => write!(f, "failed {id}"),
+            HistoryEvent::Shutdown => f.write_str("over"),
+            HistoryEvent::StepStarted => f.write_str("begins"),
+            HistoryEvent::Paused => f.write_str("paused"),
+            HistoryEvent::Resumed => f.write_str("resumed"),
             // A newline would split the entry.
-            Event::Fact(text) => write!(f, "fact {}", text.replace('\n', " / ")),
-            Event::Note(text) => write!(f, "note {}", text.replace('\n', " / ")),
-            Event::Violation(text) => write!(f, "wrong {}", text.replace('\n', " / ")),
+            HistoryEvent::Fact(text) => write!(f, "fact {}", text.replace('\n', " / ")),
+            HistoryEvent::Note(text) => write!(f, "note {}", text.replace('\n', " / ")),
+            HistoryEvent::Violation(text) => write!(f, "wrong {}", text.replace('\n', " / ")),
         }
     }
 }
 
-impl FromStr for Event {
+impl FromStr for HistoryEvent {
     type Err = io::Error;
 
     fn from_str(text: &str) -> io::Result<Self> {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         match word {
-            "fact" => return Ok(Event::Fact(rest.to_owned())),
-            "note" => return Ok(Event::Note(rest.to_owned())),
-            "wrong" => return Ok(Event::Violation(rest.to_owned())),
+            "fact" => return Ok(HistoryEvent::Fact(rest.to_owned())),
+            "note" => return Ok(HistoryEvent::Note(rest.to_owned())),
+            "wrong" => return Ok(HistoryEvent::Violation(rest.to_owned())),
             _ => {}
         }
         let numbers: Result<Vec<i64>, _> = rest.split_whitespace().map(str::parse).collect();
         Ok(match (word, numbers.map_err(io::Error::other)?.as_slice()) {
-            ("held", &[id, token, share, until]) => Event::Held { id, token, share, until },
-            ("valid", &[id, until]) => Event::Valid { id, until },
-            ("ended", &[id, at]) => Event::Ended { id, at },
-            ("asked", &[id, value]) => Event::Invoked { id, value },
-            ("done", &[id, value]) => Event::Done { id, value },
-            ("wrote", &[version, token]) => Event::Wrote { version, token },
-            ("found", &[position, value]) => Event::Found { position, value },
-            ("session", &[id, session]) => Event::Session { id, session },
-            ("failed", &[id]) => Event::Failed { id },
-            ("over", []) => Event::Shutdown,
-            ("begins", []) => Event::StepStarted,
-            ("paused", []) => Event::Paused,
-            ("resumed", []) => Event::Resumed,
+            ("held", &[id, token, share, until]) => HistoryEvent::Held { id, token, share, until },
+            ("valid", &[id, until]) => HistoryEvent::Valid { id, until },
+            ("ended", &[id, at]) => HistoryEvent::Ended { id, at },
+            ("asked", &[id, value]) => HistoryEvent::Invoked { id, value },
+            ("done", &[id, value]) => HistoryEvent::Done { id, value },
+            ("wrote", &[version, token]) => HistoryEvent::Wrote { version, token },
+            ("found", &[position, value]) => HistoryEvent::Found { position, value },
+            ("session", &[id, session]) => HistoryEvent::Session { id, session },
+            ("failed", &[id]) => HistoryEvent::Failed { id },
+            ("over", []) => HistoryEvent::Shutdown,
+            ("begins", []) => HistoryEvent::StepStarted,
+            ("paused", []) => HistoryEvent::Paused,
+            ("resumed", []) => HistoryEvent::Resumed,
             _ => return Err(io::Error::other(format!("invalid history event: {text:?}"))),
         })
     }
@@ -148,22 +148,22 @@ impl FromStr for HistoryLine {
 
 /// One client's handle to the history. Clones record under the same name.
 #[derive(Clone, Debug)]
-pub struct Journal {
-    store: Arc<Store>,
+pub struct HistoryRecorder {
+    store: Arc<HistoryStore>,
     client: String,
 }
 
 #[derive(Debug)]
-struct Store {
-    backend: Backend,
+struct HistoryStore {
+    backend: HistoryBackend,
     next_id: AtomicI64,
-    /// The facts by subject, in the order of recording.
+    /// The text of each `Fact` event, by subject and in the order of recording.
     facts: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Debug)]
-enum Backend {
-    File { writer: File, reader: Mutex<Reader> },
+enum HistoryBackend {
+    File { writer: File, reader: Mutex<HistoryFileReader> },
     Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<HistoryLine>> },
 }
 
@@ -178,32 +178,39 @@ fn abort(error: &io::Error) -> ! {
     std::process::exit(3)
 }
 
-impl Journal {
+impl HistoryRecorder {
     /// Opens or creates the history file in `folder`. Each `process` gets its own range of ids.
     pub fn open(folder: &Path, client: &str, process: u32) -> io::Result<Self> {
         let writer = File::options().create(true).append(true).open(folder.join(FILE))?;
-        Ok(Self::new(Backend::File { writer, reader: Mutex::new(Reader::open(folder)?) }, client, process))
+        Ok(Self::new(
+            HistoryBackend::File { writer, reader: Mutex::new(HistoryFileReader::open(folder)?) },
+            client,
+            process,
+        ))
     }
 
     /// Creates an in-memory history on tokio's clock, which the simulation pauses.
     pub fn simulated() -> Self {
         let (last_time, lines) = Default::default();
-        Self::new(Backend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
+        Self::new(HistoryBackend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
     }
 
-    fn new(backend: Backend, client: &str, process: u32) -> Self {
+    fn new(backend: HistoryBackend, client: &str, process: u32) -> Self {
         let next_id = AtomicI64::new(i64::from(process) * 1_000_000 + 1);
-        Journal { store: Arc::new(Store { backend, next_id, facts: Mutex::default() }), client: client.to_owned() }
+        HistoryRecorder {
+            store: Arc::new(HistoryStore { backend, next_id, facts: Mutex::default() }),
+            client: client.to_owned(),
+        }
     }
 
     /// Returns a handle for another client in this process.
     pub fn for_client(&self, client: String) -> Self {
-        Journal { client, ..self.clone() }
+        HistoryRecorder { client, ..self.clone() }
     }
 
     /// Returns whether this is the simulation, in which all actors share one thread and are never killed.
     pub fn is_simulated(&self) -> bool {
-        matches!(self.store.backend, Backend::Memory { .. })
+        matches!(self.store.backend, HistoryBackend::Memory { .. })
     }
 
     /// Returns a positive number that is unique across all processes.
@@ -214,33 +221,33 @@ impl Journal {
     /// Returns the time in nanoseconds. In the simulation each call returns a higher value, so that events at the
     /// same virtual instant keep their order.
     pub fn now(&self) -> i64 {
-        let Backend::Memory { start, last_time, .. } = &self.store.backend else { return clock::now() };
+        let HistoryBackend::Memory { start, last_time, .. } = &self.store.backend else { return clock::now() };
         last_time.fetch_max(start.elapsed().as_nanos() as i64, Ordering::Relaxed);
         last_time.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Appends an event. Exits the process if the file cannot be written.
-    pub fn record(&self, subject: &str, event: Event) {
+    pub fn record(&self, subject: &str, event: HistoryEvent) {
         let line = HistoryLine { at: self.now(), client: self.client.clone(), subject: subject.to_owned(), event };
         match &self.store.backend {
-            Backend::File { writer, .. } => {
+            HistoryBackend::File { writer, .. } => {
                 (&*writer).write_all(format!("{line}\n").as_bytes()).unwrap_or_else(|error| abort(&error));
             }
-            Backend::Memory { lines, .. } => {
+            HistoryBackend::Memory { lines, .. } => {
                 self.index(&line);
                 lock(lines).push(line);
             }
         }
     }
 
-    /// Appends an [`Event::Fact`].
+    /// Appends a [`HistoryEvent::Fact`].
     pub fn record_fact(&self, subject: &str, fact: impl fmt::Display) {
-        self.record(subject, Event::Fact(fact.to_string()));
+        self.record(subject, HistoryEvent::Fact(fact.to_string()));
     }
 
     /// Returns the facts that any client has recorded on `subject` so far, oldest first.
     pub fn facts(&self, subject: &str) -> Vec<String> {
-        if let Backend::File { reader, .. } = &self.store.backend {
+        if let HistoryBackend::File { reader, .. } = &self.store.backend {
             // The lock is held while indexing, so that no other thread answers from an incomplete index.
             let mut reader = lock(reader);
             for line in reader.next_lines_with(" fact ").unwrap_or_else(|error| abort(&error)) {
@@ -255,14 +262,14 @@ impl Journal {
         self.facts(subject).contains(&fact.to_string())
     }
 
-    /// Returns the lines of a simulated history, starting at index `from`. Use a [`Reader`] for a file.
+    /// Returns the lines of a simulated history, starting at index `from`. Use a [`HistoryFileReader`] for a file.
     pub fn simulated_lines(&self, from: usize) -> Vec<HistoryLine> {
-        let Backend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
+        let HistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
         lock(lines).iter().skip(from).cloned().collect()
     }
 
     fn index(&self, line: &HistoryLine) {
-        if let Event::Fact(fact) = &line.event {
+        if let HistoryEvent::Fact(fact) = &line.event {
             lock(&self.store.facts).entry(line.subject.clone()).or_default().push(fact.clone());
         }
     }
@@ -270,16 +277,16 @@ impl Journal {
 
 /// Reads the history file while other processes append to it.
 #[derive(Debug)]
-pub struct Reader {
+pub struct HistoryFileReader {
     file: File,
     /// The start of a line whose end has not been read yet.
     partial: String,
 }
 
-impl Reader {
+impl HistoryFileReader {
     /// Opens the existing history file in `folder`.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        Ok(Reader { file: File::open(folder.join(FILE))?, partial: String::new() })
+        Ok(HistoryFileReader { file: File::open(folder.join(FILE))?, partial: String::new() })
     }
 
     /// Returns the lines appended since the last call.
@@ -305,26 +312,26 @@ mod tests {
     #[test]
     fn every_event_round_trips_through_the_file() {
         let events = [
-            Event::Held { id: 1, token: 2, share: 3, until: 4 },
-            Event::Valid { id: 1, until: -2 },
-            Event::Ended { id: 1, at: 2 },
-            Event::Invoked { id: 1, value: 2 },
-            Event::Done { id: 1, value: 2 },
-            Event::Wrote { version: 1, token: 2 },
-            Event::Found { position: 1, value: 2 },
-            Event::Session { id: 1, session: 2 },
-            Event::Failed { id: 1 },
-            Event::Fact("a b".to_owned()),
-            Event::Shutdown,
-            Event::StepStarted,
-            Event::Paused,
-            Event::Resumed,
-            Event::Note("kill -9".to_owned()),
-            Event::Violation("two of them: a b".to_owned()),
+            HistoryEvent::Held { id: 1, token: 2, share: 3, until: 4 },
+            HistoryEvent::Valid { id: 1, until: -2 },
+            HistoryEvent::Ended { id: 1, at: 2 },
+            HistoryEvent::Invoked { id: 1, value: 2 },
+            HistoryEvent::Done { id: 1, value: 2 },
+            HistoryEvent::Wrote { version: 1, token: 2 },
+            HistoryEvent::Found { position: 1, value: 2 },
+            HistoryEvent::Session { id: 1, session: 2 },
+            HistoryEvent::Failed { id: 1 },
+            HistoryEvent::Fact("a b".to_owned()),
+            HistoryEvent::Shutdown,
+            HistoryEvent::StepStarted,
+            HistoryEvent::Paused,
+            HistoryEvent::Resumed,
+            HistoryEvent::Note("kill -9".to_owned()),
+            HistoryEvent::Violation("two of them: a b".to_owned()),
         ];
         let folder = tempfile::tempdir().unwrap();
-        let journal = Journal::open(folder.path(), "1.1/2.3", 7).unwrap();
-        let mut reader = Reader::open(folder.path()).unwrap();
+        let journal = HistoryRecorder::open(folder.path(), "1.1/2.3", 7).unwrap();
+        let mut reader = HistoryFileReader::open(folder.path()).unwrap();
         for event in events.clone() {
             journal.record("queue/17", event);
         }
@@ -333,7 +340,7 @@ mod tests {
         assert_eq!(read.into_iter().map(|line| line.event).collect::<Vec<_>>(), events);
         assert_eq!(reader.next_lines().unwrap(), []);
         assert_eq!(journal.id(), 7_000_001);
-        assert_eq!(Journal::open(folder.path(), "other", 8).unwrap().facts("queue/17"), ["a b"]);
+        assert_eq!(HistoryRecorder::open(folder.path(), "other", 8).unwrap().facts("queue/17"), ["a b"]);
         for text in ["", "1 a", "1 a b", "x a b over", "1 a b held 1", "1 a b over 1"] {
             assert!(text.parse::<HistoryLine>().is_err(), "{text}");
         }

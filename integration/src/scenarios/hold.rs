@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_recipes::election::LeaderContext;
-use menagerie_recipes::{Held, LossReason, LossSignal};
+use menagerie_recipes::{HeldResource, LossReason, LossSignal};
 use tokio::time::Instant;
 
 use super::clock;
-use super::history::{Event, Journal};
+use super::history::{HistoryEvent, HistoryRecorder};
 
 /// The interval at which a holder records its guard's new deadline.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A handle that reports whether a resource is still held.
-pub trait Guard: Sync {
+pub trait RecordableGuard: Sync {
     /// Returns the fencing token and the client of the owning session.
     fn owner(&self) -> (i64, &Client);
     /// Returns a future that resolves when the resource is lost.
@@ -24,7 +24,7 @@ pub trait Guard: Sync {
     fn deadline(&self) -> Option<Instant>;
 }
 
-impl Guard for Held {
+impl RecordableGuard for HeldResource {
     fn owner(&self) -> (i64, &Client) {
         (self.token().number(), self.client())
     }
@@ -38,7 +38,7 @@ impl Guard for Held {
     }
 }
 
-impl Guard for LeaderContext {
+impl RecordableGuard for LeaderContext {
     fn owner(&self) -> (i64, &Client) {
         (self.epoch().number(), self.client())
     }
@@ -47,7 +47,7 @@ impl Guard for LeaderContext {
         self.lost()
     }
 
-    /// Applies the same safety margin as [`Held`]: a tenth of the session timeout.
+    /// Applies the same safety margin as [`HeldResource`]: a tenth of the session timeout.
     fn deadline(&self) -> Option<Instant> {
         let until = self.client().valid_until()?.checked_sub(self.client().negotiated_timeout() / 10)?.into();
         (self.lost().loss().is_none() && Instant::now() < until).then_some(until)
@@ -57,20 +57,20 @@ impl Guard for LeaderContext {
 /// Records that `share` units of `resource` are held until `work` completes, the guard is lost, or this future is
 /// dropped. Returns the output of `work` if it completed.
 ///
-/// Between processes, a hold counts until the last deadline that its guard reported. The simulation knows when
-/// sessions end, so there a hold has no deadline and counts for as long as its session lives.
+/// With real processes, the checker assumes that the resource is held until the last deadline that its guard reported.
+/// The simulation knows when sessions end, so there a hold has no deadline and lasts at most as long as its session.
 pub async fn record_hold<T>(
-    journal: &Journal,
+    journal: &HistoryRecorder,
     resource: &str,
     share: i64,
-    guard: &dyn Guard,
+    guard: &dyn RecordableGuard,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut hold = OpenHold { journal, resource, guard, id: journal.id(), last_valid: None };
+    let mut hold = HoldRecordGuard { journal, resource, guard, id: journal.id(), last_valid: None };
     let (id, (token, client)) = (hold.id, guard.owner());
     if let Some(until) = hold.refresh().or(journal.is_simulated().then_some(0)) {
-        journal.record(resource, Event::Held { id, token, share, until });
-        journal.record(resource, Event::Session { id, session: client.session_id() });
+        journal.record(resource, HistoryEvent::Held { id, token, share, until });
+        journal.record(resource, HistoryEvent::Session { id, session: client.session_id() });
     }
     let mut work = pin!(work);
     loop {
@@ -83,24 +83,24 @@ pub async fn record_hold<T>(
             }
             () = tokio::time::sleep(REFRESH_INTERVAL) => {
                 if let Some(until) = hold.refresh() {
-                    journal.record(resource, Event::Valid { id, until });
+                    journal.record(resource, HistoryEvent::Valid { id, until });
                 }
             }
         }
     }
 }
 
-/// Records the end of a hold when dropped.
-struct OpenHold<'a> {
-    journal: &'a Journal,
+/// A guard that records the end of a hold in the history when it is dropped.
+struct HoldRecordGuard<'a> {
+    journal: &'a HistoryRecorder,
     resource: &'a str,
-    guard: &'a dyn Guard,
+    guard: &'a dyn RecordableGuard,
     id: i64,
     /// The last time at which the guard reported that it was valid.
     last_valid: Option<i64>,
 }
 
-impl OpenHold<'_> {
+impl HoldRecordGuard<'_> {
     /// Returns the current deadline of the hold if the guard is valid.
     fn refresh(&mut self) -> Option<i64> {
         let now = self.journal.now();
@@ -110,11 +110,11 @@ impl OpenHold<'_> {
     }
 }
 
-impl Drop for OpenHold<'_> {
+impl Drop for HoldRecordGuard<'_> {
     fn drop(&mut self) {
         let Some(last_valid) = self.last_valid else { return };
         let at = match self.guard.loss().loss() {
-            // The znode is only released after this point.
+            // The holder's znode is only deleted after this point, so the resource was held until now.
             None | Some(LossReason::Suspended | LossReason::DeadlinePassed | LossReason::SessionExpired) => {
                 self.journal.now()
             }
@@ -123,6 +123,6 @@ impl Drop for OpenHold<'_> {
             // Another client may have acquired the resource at any time since the last check.
             Some(_) => last_valid,
         };
-        self.journal.record(self.resource, Event::Ended { id: self.id, at });
+        self.journal.record(self.resource, HistoryEvent::Ended { id: self.id, at });
     }
 }

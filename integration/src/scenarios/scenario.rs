@@ -2,43 +2,43 @@
 
 use async_trait::async_trait;
 
-use super::actor::Actor;
-use super::check::commits::Commits;
-use super::check::{History, Violation};
-use super::failure::Outcome;
-use super::history::Event;
+use super::actor::RecipeActor;
+use super::check::commits::CommittedState;
+use super::check::{RecipeHistory, RecipeViolation};
+use super::failure::ScenarioResult;
+use super::history::HistoryEvent;
 
 /// A workload for one recipe, and its invariants.
 ///
-/// In the storm, each process has its own instance and can be killed at any time. State that several actors need
-/// therefore belongs in the history, and state of a single actor in [`Actor::stash`].
+/// In the storm test, each process has its own instance and can be killed at any time. State that several actors need
+/// therefore belongs in the history, and state of a single actor in [`RecipeActor::stash`].
 #[async_trait]
-pub trait Scenario: Send + Sync {
+pub trait RecipeScenario: Send + Sync {
     /// Returns the name that selects this scenario on the command line.
     fn name(&self) -> &'static str;
 
     /// Uses the recipe once while faults are injected. Only a violation fails the run.
-    async fn act(&self, actor: &Actor) -> Outcome;
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult;
 
     /// Checks liveness after the faults have stopped. All actors run this concurrently, and it must succeed.
     ///
     /// In the simulation a session can still expire from an earlier fault, and the runner then calls this again.
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         self.act(actor).await
     }
 
     /// Completes leftover work and records the final state. One actor runs this after all have settled.
-    async fn finish(&self, _actor: &Actor) -> Outcome {
+    async fn finish(&self, _actor: &RecipeActor) -> ScenarioResult {
         Ok(())
     }
 
     /// Checks the history, and returns the number of successful operations.
-    fn check(&self, history: &History) -> Result<usize, Violation> {
-        Ok(history.about(self.name()).filter(|line| matches!(line.event, Event::Done { .. })).count())
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
+        Ok(history.about(self.name()).filter(|line| matches!(line.event, HistoryEvent::Done { .. })).count())
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.
-    fn check_commits(&self, _history: &History, _commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, _history: &RecipeHistory, _commits: &CommittedState<'_>) -> ScenarioResult {
         Ok(())
     }
 
@@ -47,7 +47,8 @@ pub trait Scenario: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the other znodes that may remain after the run. A trailing `*` matches all descendants.
+    /// Returns the znodes that may remain after the run, in addition to `required_paths`. A trailing `*` matches any
+    /// suffix.
     fn lasting_paths(&self) -> Vec<String> {
         Vec::new()
     }

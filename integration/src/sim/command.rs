@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
-use super::violation::Violation;
+use super::violation::SimViolation;
 use crate::TestResult;
 
 /// Runs simulated ensembles in virtual time, one for each seed
@@ -48,7 +48,7 @@ pub trait Simulation {
     const BUGS: &'static [(Self::Bug, &'static str)];
 
     /// Runs one seed.
-    fn run(&self, seed: u64, planted: Option<Self::Bug>) -> Result<Self::Report, Violation>;
+    fn run(&self, seed: u64, planted: Option<Self::Bug>) -> Result<Self::Report, SimViolation>;
 
     /// Repeats a run, and returns its last events, one per line.
     fn trace(&self, seed: u64, planted: Option<Self::Bug>) -> Vec<String>;

@@ -1,28 +1,30 @@
-//! The consensus simulation: each member is a bare Zab [`Peer`], and clients propose opaque payloads to the leader.
+//! The consensus simulation: each member is a bare Zab [`ZabPeer`], and clients propose opaque payloads to the leader.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use menagerie_core::wire::ensemble::{self, Ensemble};
-use menagerie_core::wire::quorum::{Packet, ServerState};
-use menagerie_core::zab::{Config, DiskWrite, Input, LinkId, Output, Peer, Quorum, Role, WriteSeq};
+use menagerie_core::wire::ensemble::{self, EnsembleConfig};
+use menagerie_core::wire::quorum::{ServerState, ZabPacket};
+use menagerie_core::zab::{
+    DiskWrite, LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+};
 
 use super::command::Simulation;
 use super::consensus_bugs::ConsensusBug;
-use super::disk::{SimDisk, Txn};
-use super::nemesis::{self, Fault};
+use super::disk::{EncodedTxn, SimDisk};
+use super::nemesis::{self, SimFault};
 use super::network::MemberIndex;
-use super::options::RunOptions;
+use super::options::SimOptions;
 use super::oracle::ConsensusOracle;
 use super::reconfig;
-use super::violation::{Violation, violated};
-use super::world::{Driver, Event, LinkMessage, Member, Model, SYNC_LIMIT, TICK_MS, World};
+use super::violation::{SimViolation, violated};
+use super::world::{LinkMessage, SYNC_LIMIT, SimDriver, SimEvent, SimMember, SimModel, SimWorld, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 8;
 
 /// The parameters of a consensus run.
-pub type ConsensusOptions = RunOptions<ConsensusBug>;
+pub type ConsensusOptions = SimOptions<ConsensusBug>;
 
 impl ConsensusOptions {
     /// Derives the ensemble and the fault mix from the seed.
@@ -59,13 +61,13 @@ pub struct ConsensusReport {
     pub ignored_configs: usize,
 }
 
-/// The model of the consensus simulation.
+/// The state that the consensus simulation adds to the shared event loop.
 #[derive(Debug)]
 pub struct ConsensusModel {
     /// Number of proposals so far, which makes each payload unique.
     proposals: u64,
     /// All servers, including the ones outside the current ensemble.
-    servers: Ensemble,
+    servers: EnsembleConfig,
 }
 
 /// An event that only the consensus simulation has.
@@ -79,53 +81,53 @@ pub enum ConsensusEvent {
 
 /// The volatile state of a running member.
 #[derive(Debug)]
-pub struct PeerProcess {
-    peer: Peer,
-    role: Role,
-    applied: Vec<Txn>,
+pub struct ZabPeerProcess {
+    peer: ZabPeer,
+    role: ZabRole,
+    applied: Vec<EncodedTxn>,
     /// Length of the prefix of `applied` that the oracle has checked.
     verified: usize,
     /// The addresses that this member listens on and connects to.
-    addresses: Ensemble,
+    addresses: EnsembleConfig,
     /// Snapshots that have been received and not yet installed.
-    snapshots: BTreeMap<LinkId, Vec<Txn>>,
+    snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
     /// The links that backpressure has paused, with their unread messages.
     paused_links: BTreeMap<LinkId, VecDeque<LinkMessage>>,
     /// The time since which writes have been waiting without any fsync completing.
     disk_stalled_ms: Option<u64>,
 }
 
-impl Model for ConsensusModel {
+impl SimModel for ConsensusModel {
     type Bug = ConsensusBug;
     type Event = ConsensusEvent;
-    type Process = PeerProcess;
+    type Process = ZabPeerProcess;
     type Machine = ();
     type Oracle = ConsensusOracle;
     type Report = ConsensusReport;
     const TRACE_LINES: usize = 4000;
 
-    fn new(servers: Ensemble, ensemble: &Ensemble) -> (Self, ConsensusOracle) {
-        (ConsensusModel { proposals: 0, servers }, ConsensusOracle::new(Quorum::of(ensemble)))
+    fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ConsensusOracle) {
+        (ConsensusModel { proposals: 0, servers }, ConsensusOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(_: i64, config: &mut Config, options: &ConsensusOptions) -> (SimDisk, ()) {
+    fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusOptions) -> (SimDisk, ()) {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(reconfig::decode);
         (SimDisk::new(options.planted_bug), ())
     }
 }
 
-impl Driver<ConsensusModel> for World<ConsensusModel> {
+impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
     fn start_workload(&mut self) {
-        self.schedule(60, Event::Model(ConsensusEvent::Propose));
+        self.schedule(60, SimEvent::Model(ConsensusEvent::Propose));
     }
 
-    fn draw_fault(&mut self) -> (u64, Fault) {
+    fn draw_fault(&mut self) -> (u64, SimFault) {
         let draw = if self.options.storm { nemesis::draw_storm_fault } else { nemesis::draw_consensus_fault };
         draw(&mut self.rng, self.members.len())
     }
 
-    fn handle(&mut self, event: ConsensusEvent) -> Result<(), Violation> {
+    fn handle(&mut self, event: ConsensusEvent) -> Result<(), SimViolation> {
         match event {
             ConsensusEvent::ResumeLink(at, link) => {
                 let unread = self.process(at).and_then(|process| process.paused_links.remove(&link));
@@ -133,7 +135,7 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
             }
             ConsensusEvent::Propose => {
                 let delay = if self.faults_have_ended() { 500 } else { self.rng.u64(1..40) };
-                self.schedule(delay, Event::Model(ConsensusEvent::Propose));
+                self.schedule(delay, SimEvent::Model(ConsensusEvent::Propose));
                 (0..self.members.len()).try_for_each(|at| self.propose(at))
             }
         }
@@ -146,9 +148,9 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
         }
         let (applied, recovered) = member.disk.recover(RECENT_LOG_ENTRIES)?;
         member.config.next_ensemble = reconfig::last_config(&applied);
-        member.running = Some(PeerProcess {
-            peer: Peer::new(member.config.clone(), recovered, self.now_ms).map_err(|error| error.to_string())?,
-            role: Role::Looking,
+        member.running = Some(ZabPeerProcess {
+            peer: ZabPeer::new(member.config.clone(), recovered, self.now_ms).map_err(|error| error.to_string())?,
+            role: ZabRole::Looking,
             applied,
             verified: 0,
             addresses: member.config.ensemble.clone(),
@@ -163,18 +165,18 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
         self.members[at].disk.crash(kept);
     }
 
-    fn zab_input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation> {
+    fn zab_input(&mut self, at: MemberIndex, input: ZabInput) -> Result<(), SimViolation> {
         if let Some(process) = &mut self.members[at].running {
             process.peer.handle(self.now_ms, input);
         }
         self.process_outputs(at)
     }
 
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         while let Some(output) = self.process(at).and_then(|process| process.peer.poll_output()) {
             self.handle_output(at, output)?;
         }
-        let Member { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(()) };
+        let SimMember { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(()) };
         if disk.newest_unsynced().is_some() {
             process.disk_stalled_ms.get_or_insert(self.now_ms);
         }
@@ -183,7 +185,7 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
         Ok(())
     }
 
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let member = &self.members[at];
         // A leader must step down within a tick once its own disk has stalled for `syncLimit`.
         let stalled_ms = member.running.as_ref().and_then(|it| it.disk_stalled_ms).map_or(0, |ms| self.now_ms - ms);
@@ -192,32 +194,33 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
             return violated(self.now_ms, "a leader with a stalled disk steps down", detail);
         }
         if self.has_bug(ConsensusBug::TimersWaitForDisk) && member.is_syncing {
-            self.schedule(TICK_MS, Event::Timer(at));
+            self.schedule(TICK_MS, SimEvent::Timer(at));
             return Ok(());
         }
         if member.running.as_ref().is_some_and(|process| process.peer.poll_timeout() <= self.now_ms) {
-            return self.zab_input(at, Input::Tick);
+            return self.zab_input(at, ZabInput::Tick);
         }
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation> {
-        let Member { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(true) };
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
+        let SimMember { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(true) };
         disk.sync(through);
         process.disk_stalled_ms = None;
         disk.write_error()
             .map_or(Ok(true), |error| violated(self.now_ms, "no fatal errors", format!("member {at}: {error}")))
     }
 
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation> {
-        self.zab_input(at, Input::Persisted { through })
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+        self.zab_input(at, ZabInput::Persisted { through })
     }
 
-    /// The quorum port is open only on participants, and both sides must agree on its address.
+    /// Returns true if `to` has a quorum port open, which only participants do, at an address that `from` knows.
     fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool {
         let entry = |at: MemberIndex| self.members[at].running.as_ref()?.addresses.members.get(&self.members[to].id);
-        entry(from).zip(entry(to)).is_some_and(|(dialled, bound)| {
-            bound.role == ensemble::Role::Participant && dialled.addresses.iter().any(|it| bound.addresses.contains(it))
+        entry(from).zip(entry(to)).is_some_and(|(dialed, bound)| {
+            bound.role == ensemble::MemberRole::Participant
+                && dialed.addresses.iter().any(|it| bound.addresses.contains(it))
         })
     }
 
@@ -225,7 +228,7 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
         self.draw_latency()
     }
 
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         let Some(unread) = self.process(to).and_then(|process| process.paused_links.get_mut(&link)) else {
             return self.deliver(link, to, message);
         };
@@ -233,16 +236,16 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
         Ok(())
     }
 
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble> {
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig> {
         let members = reconfig::last_config(&snapshot);
         self.process(to)?.snapshots.insert(link, snapshot);
         members
     }
 
-    fn finish(&mut self) -> Result<ConsensusReport, Violation> {
+    fn finish(&mut self) -> Result<ConsensusReport, SimViolation> {
         let processes = || self.members.iter().filter_map(|member| member.running.as_ref());
         let leaders = (0..self.members.len()).filter(|at| self.is_leading(*at)).count();
-        let leaderless = self.members.len() - processes().filter(|process| process.role != Role::Looking).count();
+        let leaderless = self.members.len() - processes().filter(|process| process.role != ZabRole::Looking).count();
         let applied: Vec<usize> = processes().map(|process| process.applied.len()).collect();
         let commits = &self.oracle.commits;
         let (committed, epochs, reconfigurations) =
@@ -258,64 +261,65 @@ impl Driver<ConsensusModel> for World<ConsensusModel> {
     }
 }
 
-impl World<ConsensusModel> {
-    fn process(&mut self, at: MemberIndex) -> Option<&mut PeerProcess> {
+impl SimWorld<ConsensusModel> {
+    fn process(&mut self, at: MemberIndex) -> Option<&mut ZabPeerProcess> {
         self.members[at].running.as_mut()
     }
 
     fn is_leading(&self, at: MemberIndex) -> bool {
-        self.members[at].running.as_ref().is_some_and(|process| matches!(process.role, Role::Leading { .. }))
+        self.members[at].running.as_ref().is_some_and(|process| matches!(process.role, ZabRole::Leading { .. }))
     }
 
-    fn handle_output(&mut self, at: MemberIndex, mut output: Output) -> Result<(), Violation> {
+    fn handle_output(&mut self, at: MemberIndex, mut output: ZabOutput) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
-        if let (Output::Notify { notification, .. }, Some(bug)) = (&mut output, bug) {
+        if let (ZabOutput::Notify { notification, .. }, Some(bug)) = (&mut output, bug) {
             bug.corrupt_notification(notification);
         }
         match output {
-            Output::Persist { seq, write } => self.persist(at, seq, write)?,
-            Output::Send { link, mut packet } => {
-                if let Packet::AckEpoch { current_epoch: Some(_), .. } = packet {
+            ZabOutput::Persist { seq, write } => self.persist(at, seq, write)?,
+            ZabOutput::Send { link, mut packet } => {
+                if let ZabPacket::AckEpoch { current_epoch: Some(_), .. } = packet {
                     self.oracle.on_epoch_ack(self.now_ms, at, process.peer.epochs().accepted())?;
                 }
                 if let Some(bug) = bug {
                     bug.corrupt_packet(&mut packet);
                     if let Some(reply) = bug.forged_reply(&packet, self.is_for_proposed_voter(at, link, &packet)) {
-                        self.schedule(0, Event::Receive(at, link, LinkMessage::Packet(reply)));
+                        self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(reply)));
                     }
                 }
                 self.send(at, link, LinkMessage::Packet(packet));
             }
-            Output::SendSnapshot { link, zxid } => {
-                let mut snapshot: Vec<Txn> = process.applied.iter().filter(|txn| txn.0 <= zxid).cloned().collect();
+            ZabOutput::SendSnapshot { link, zxid } => {
+                let mut snapshot: Vec<EncodedTxn> =
+                    process.applied.iter().filter(|txn| txn.0 <= zxid).cloned().collect();
                 if bug == Some(ConsensusBug::SnapshotTooOld) {
                     snapshot.pop();
                 }
-                self.send(at, link, LinkMessage::Snapshot(Packet::Snap { zxid }, snapshot));
+                self.send(at, link, LinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
             }
-            Output::SetReading { link, on: true } => {
-                self.schedule(0, Event::Model(ConsensusEvent::ResumeLink(at, link)));
+            ZabOutput::SetReading { link, on: true } => {
+                self.schedule(0, SimEvent::Model(ConsensusEvent::ResumeLink(at, link)));
             }
-            Output::SetReading { link, on: false } => _ = process.paused_links.entry(link).or_default(),
-            Output::Committed { zxid, payload } if bug != Some(ConsensusBug::AppliedBeforeCommit) => {
+            ZabOutput::SetReading { link, on: false } => _ = process.paused_links.entry(link).or_default(),
+            ZabOutput::Committed { zxid, payload } if bug != Some(ConsensusBug::AppliedBeforeCommit) => {
                 process.applied.push((zxid, payload));
                 self.verify(at)?;
             }
-            Output::RoleChanged(role) => {
+            ZabOutput::RoleChanged(role) => {
                 process.role = role;
-                if let Role::Leading { epoch } = role {
+                if let ZabRole::Leading { epoch } = role {
                     self.oracle.on_leader_active(self.now_ms, at, epoch, process.applied.len())?;
                 }
-                if role != Role::Looking {
+                if role != ZabRole::Looking {
                     self.verify(at)?;
                 }
             }
-            Output::Reachable(members) => process.addresses = members,
-            Output::MembersProposed(next) if bug == Some(ConsensusBug::PortsChangedEarly) => {
+            ZabOutput::Reachable(members) => process.addresses = members,
+            ZabOutput::MembersProposed(next) if bug == Some(ConsensusBug::PortsChangedEarly) => {
                 process.addresses.members.extend(next.members);
             }
-            Output::Resigned => {
+            ZabOutput::Resigned => {
                 self.stop(at, true);
                 if self.faults_have_ended() {
                     self.start(at)?;
@@ -327,18 +331,19 @@ impl World<ConsensusModel> {
     }
 
     /// Returns true if `packet` is a new leader's LEADERINFO for a server that votes only in a proposed configuration.
-    fn is_for_proposed_voter(&self, at: MemberIndex, link: LinkId, packet: &Packet) -> bool {
+    fn is_for_proposed_voter(&self, at: MemberIndex, link: LinkId, packet: &ZabPacket) -> bool {
         let member = &self.members[at];
-        let (Packet::LeaderInfo { zxid, .. }, Some(process)) = (packet, &member.running) else { return false };
+        let (ZabPacket::LeaderInfo { zxid, .. }, Some(process)) = (packet, &member.running) else { return false };
         let recipient = self.network.other_end(link, at).map(|to| self.members[to].id);
-        let votes = |ensemble: &Ensemble| recipient.is_some_and(|id| Quorum::of(ensemble).voters().contains(&id));
+        let votes =
+            |ensemble: &EnsembleConfig| recipient.is_some_and(|id| QuorumVerifier::of(ensemble).voters().contains(&id));
         process.peer.epochs().current() < zxid.epoch()
             && !votes(&member.config.ensemble)
             && reconfig::pending_config(member).is_some_and(|(_, next)| votes(&next))
     }
 
     /// Queues a disk write. Its effect on the applied state is immediate.
-    fn persist(&mut self, at: MemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), Violation> {
+    fn persist(&mut self, at: MemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
         let is_elected = process.peer.server_state() == ServerState::Leading;
@@ -363,14 +368,14 @@ impl World<ConsensusModel> {
             _ => {}
         }
         if bug.is_some_and(|bug| bug.acks_before_sync(&write)) {
-            self.schedule(0, Event::FalselySynced(at, self.members[at].incarnation, seq));
+            self.schedule(0, SimEvent::FalselySynced(at, self.members[at].incarnation, seq));
         }
         self.members[at].disk.write(seq, (!is_dropped).then_some(write), snapshot);
         Ok(())
     }
 
     /// Passes the transactions that a member has applied since the last call to the oracle.
-    fn verify(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn verify(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let Some(process) = &self.members[at].running else { return Ok(()) };
         for (index, txn) in process.applied.iter().enumerate().skip(process.verified) {
             self.oracle.on_apply(self.now_ms, &self.members, at, index, txn)?;
@@ -382,12 +387,12 @@ impl World<ConsensusModel> {
     }
 
     /// Proposes a unique payload or a reconfiguration, if the member is a leader.
-    fn propose(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        let (is_leading, is_calm) = (self.is_leading(at), self.faults_have_ended());
+    fn propose(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+        let (is_leading, faults_have_ended) = (self.is_leading(at), self.faults_have_ended());
         let Some(process) = self.members[at].running.as_mut().filter(|_| is_leading) else { return Ok(()) };
         self.model.proposals += 1;
         let mut payload = Bytes::copy_from_slice(&self.model.proposals.to_be_bytes());
-        if !is_calm
+        if !faults_have_ended
             && self.rng.u8(..100) < self.options.reconfig_percent
             && let Some(next) = reconfig::draw(&mut self.rng, process.peer.members(), &self.model.servers)
         {
@@ -400,7 +405,7 @@ impl World<ConsensusModel> {
     }
 }
 
-/// Runs the consensus simulation from the command line.
+/// The command-line entry point of the consensus simulation.
 #[derive(Debug)]
 pub struct ConsensusSimulation;
 
@@ -409,12 +414,12 @@ impl Simulation for ConsensusSimulation {
     type Report = ConsensusReport;
     const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
-    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusReport, Violation> {
-        World::<ConsensusModel>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
+    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusReport, SimViolation> {
+        SimWorld::<ConsensusModel>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
     }
 
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
-        World::<ConsensusModel>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
+        SimWorld::<ConsensusModel>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
     }
 
     fn add(sum: &mut ConsensusReport, report: &ConsensusReport) {

@@ -3,7 +3,7 @@
 //! All of them are in the simulated disk, network or driver. The Zab state machine is unchanged.
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::quorum::{Notification, Packet};
+use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
 use menagerie_core::zab::DiskWrite;
 
 /// A bug that can be planted in the consensus simulation.
@@ -96,27 +96,30 @@ impl ConsensusBug {
 
     /// Returns the forged reply to `sent` that this bug immediately gives the leader, if any. `to_pending_voter` is
     /// true if the recipient votes only in the pending configuration.
-    pub fn forged_reply(self, sent: &Packet, to_pending_voter: bool) -> Option<Packet> {
+    pub fn forged_reply(self, sent: &ZabPacket, to_pending_voter: bool) -> Option<ZabPacket> {
         match (self, sent) {
-            (ConsensusBug::PendingConfigIgnored, Packet::LeaderInfo { .. }) if to_pending_voter => {
-                Some(Packet::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) })
+            (ConsensusBug::PendingConfigIgnored, ZabPacket::LeaderInfo { .. }) if to_pending_voter => {
+                Some(ZabPacket::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) })
             }
-            (ConsensusBug::CommitWithoutQuorum, Packet::Proposal { zxid, .. })
-            | (ConsensusBug::OldProposalsCounted, Packet::NewLeader { zxid, .. }) => Some(Packet::Ack { zxid: *zxid }),
+            (ConsensusBug::CommitWithoutQuorum, ZabPacket::Proposal { zxid, .. })
+            | (ConsensusBug::OldProposalsCounted, ZabPacket::NewLeader { zxid, .. }) => {
+                Some(ZabPacket::Ack { zxid: *zxid })
+            }
             _ => None,
         }
     }
 
     /// Applies this bug to an outgoing election notification.
-    pub fn corrupt_notification(self, notification: &mut Notification) {
+    pub fn corrupt_notification(self, notification: &mut VoteNotification) {
         if self == ConsensusBug::StaleLeaderElected && notification.leader > 0 {
             (notification.zxid, notification.peer_epoch) = (Zxid::new(1 << 20, 0), 1 << 20);
         }
     }
 
     /// Applies this bug to an outgoing packet.
-    pub fn corrupt_packet(self, sent: &mut Packet) {
-        if let (ConsensusBug::StaleLeaderElected, Packet::AckEpoch { current_epoch: Some(current), .. }) = (self, sent)
+    pub fn corrupt_packet(self, sent: &mut ZabPacket) {
+        if let (ConsensusBug::StaleLeaderElected, ZabPacket::AckEpoch { current_epoch: Some(current), .. }) =
+            (self, sent)
         {
             *current = -1;
         }

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{DiskWrite, Epochs, LogEntry, RecentLog, Recovered, WriteSeq};
+use menagerie_core::zab::{DiskWrite, Epochs, LogEntry, RecentLog, RecoveredZabState, WriteSeq};
 
 use super::consensus_bugs::ConsensusBug;
 
 /// A transaction: its zxid and its payload.
-pub type Txn = (Zxid, Bytes);
+pub type EncodedTxn = (Zxid, Bytes);
 
 /// The disk contents that survive a crash.
 #[derive(Clone, Debug, Default)]
@@ -17,8 +17,8 @@ struct DurableState {
     accepted: u32,
     current: u32,
     /// The snapshot, represented by the transactions that it contains.
-    snapshot: Vec<Txn>,
-    log: Vec<Txn>,
+    snapshot: Vec<EncodedTxn>,
+    log: Vec<EncodedTxn>,
 }
 
 impl DurableState {
@@ -60,7 +60,7 @@ struct PendingWrite {
     /// The write, or `None` if a planted bug dropped it.
     write: Option<DiskWrite>,
     /// The snapshot's transactions, for `DiskWrite::InstallSnapshot`.
-    state: Vec<Txn>,
+    state: Vec<EncodedTxn>,
 }
 
 /// A simulated disk with a member's epochs, snapshot and transaction log.
@@ -80,7 +80,7 @@ impl SimDisk {
     }
 
     /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
-    pub fn write(&mut self, seq: WriteSeq, write: Option<DiskWrite>, state: Vec<Txn>) {
+    pub fn write(&mut self, seq: WriteSeq, write: Option<DiskWrite>, state: Vec<EncodedTxn>) {
         self.queue.push_back(PendingWrite { seq, write, state });
     }
 
@@ -116,7 +116,7 @@ impl SimDisk {
     }
 
     /// Returns the unsynced writes up to and including `through`, each with the snapshot that it installs, if any.
-    pub fn unsynced_writes(&self, through: WriteSeq) -> Vec<(DiskWrite, Vec<Txn>)> {
+    pub fn unsynced_writes(&self, through: WriteSeq) -> Vec<(DiskWrite, Vec<EncodedTxn>)> {
         let due = self.queue.iter().take_while(|queued| queued.seq <= through);
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }
@@ -146,7 +146,7 @@ impl SimDisk {
     }
 
     /// Returns all durable transactions: the snapshot's, followed by the log's.
-    pub fn durable_txns(&self) -> Vec<Txn> {
+    pub fn durable_txns(&self) -> Vec<EncodedTxn> {
         self.durable.snapshot.iter().chain(&self.durable.log).cloned().collect()
     }
 
@@ -161,9 +161,10 @@ impl SimDisk {
     }
 
     /// Returns true if `txn` is durable.
-    pub fn is_durable(&self, txn: &Txn) -> bool {
-        let contains =
-            |txns: &[Txn]| txns.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| txns[at].1 == txn.1);
+    pub fn is_durable(&self, txn: &EncodedTxn) -> bool {
+        let contains = |txns: &[EncodedTxn]| {
+            txns.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| txns[at].1 == txn.1)
+        };
         contains(&self.durable.log) || contains(&self.durable.snapshot)
     }
 
@@ -173,9 +174,9 @@ impl SimDisk {
         self.durable.log.clear();
     }
 
-    /// Returns all durable transactions and the initial state for a `Peer`, whose in-memory log holds the last `window`
-    /// transactions.
-    pub fn recover(&self, window: usize) -> Result<(Vec<Txn>, Recovered), String> {
+    /// Returns all durable transactions and the initial state for a `ZabPeer`, whose in-memory log holds the last
+    /// `window` transactions.
+    pub fn recover(&self, window: usize) -> Result<(Vec<EncodedTxn>, RecoveredZabState), String> {
         let DurableState { accepted, current, snapshot, log } = &self.durable;
         let state = self.durable_txns();
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
@@ -188,7 +189,7 @@ impl SimDisk {
         let log = RecentLog::new(before, entries.collect(), window, usize::MAX);
         let is_known = self.planted_bug != Some(ConsensusBug::TruncateBelowSnapshot);
         let oldest_snapshot = if is_known { self.durable.oldest_state() } else { Zxid::ZERO };
-        Ok((state, Recovered { epochs, log, oldest_snapshot }))
+        Ok((state, RecoveredZabState { epochs, log, oldest_snapshot }))
     }
 
     /// Returns up to `limit` log entries after `after`, up to and including `through`.
@@ -202,7 +203,7 @@ impl SimDisk {
         let is_known = before.is_some_and(|(zxid, _)| *zxid == after);
         let to = log.partition_point(|(zxid, _)| *zxid <= through);
         let reaches = log[..to].last().is_some_and(|(zxid, _)| *zxid == through);
-        let entry = |(zxid, payload): &Txn| LogEntry { zxid: *zxid, payload: payload.clone() };
+        let entry = |(zxid, payload): &EncodedTxn| LogEntry { zxid: *zxid, payload: payload.clone() };
         (is_known && reaches && from < to).then(|| log[from..to].iter().take(limit).map(entry).collect())
     }
 

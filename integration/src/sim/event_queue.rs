@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 /// A queue of future events. Events that are due at the same time keep the order in which they were scheduled.
 #[derive(Debug)]
-pub struct EventQueue<E> {
+pub struct SimEventQueue<E> {
     events: BTreeMap<(u64, u64), E>,
     next_seq: u64,
 }
 
-impl<E> Default for EventQueue<E> {
+impl<E> Default for SimEventQueue<E> {
     fn default() -> Self {
-        EventQueue { events: BTreeMap::new(), next_seq: 0 }
+        SimEventQueue { events: BTreeMap::new(), next_seq: 0 }
     }
 }
 
-impl<E> EventQueue<E> {
+impl<E> SimEventQueue<E> {
     /// Schedules `event` for the virtual time `at_ms`.
     pub fn schedule(&mut self, at_ms: u64, event: E) {
         self.next_seq += 1;

@@ -31,9 +31,9 @@ pub mod world;
 
 pub use consensus::{ConsensusModel, ConsensusOptions, ConsensusReport};
 pub use consensus_bugs::ConsensusBug;
-pub use violation::Violation;
+pub use violation::SimViolation;
 
 /// Runs the consensus simulation once.
-pub fn run(options: &ConsensusOptions) -> Result<ConsensusReport, Violation> {
-    world::World::<ConsensusModel>::new(options.clone()).run()
+pub fn run(options: &ConsensusOptions) -> Result<ConsensusReport, SimViolation> {
+    world::SimWorld::<ConsensusModel>::new(options.clone()).run()
 }

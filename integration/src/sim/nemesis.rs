@@ -4,9 +4,9 @@
 
 use super::network::MemberIndex;
 
-/// A fault, or the repair of one.
+/// A fault that a simulation injects, or the repair of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum SimFault {
     /// Kills a member.
     Crash(MemberIndex),
     /// Shuts a member down gracefully.
@@ -40,59 +40,59 @@ pub enum Fault {
 }
 
 /// Draws a fault for a storm run, in which members restart constantly.
-pub fn draw_storm_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, Fault) {
+pub fn draw_storm_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     let one = rng.usize(..members);
     let fault = match rng.u8(..100) {
-        0..35 => Fault::Crash(one),
-        35..45 => Fault::CrashAll,
-        45..75 => Fault::Start(one),
-        75..88 => Fault::StartAll,
-        88..94 => Fault::SetFsyncLatency(one, [2, 20, 60, 400][rng.usize(..4)]),
-        94..97 => Fault::Isolate(one),
-        _ => Fault::Heal,
+        0..35 => SimFault::Crash(one),
+        35..45 => SimFault::CrashAll,
+        45..75 => SimFault::Start(one),
+        75..88 => SimFault::StartAll,
+        88..94 => SimFault::SetFsyncLatency(one, [2, 20, 60, 400][rng.usize(..4)]),
+        94..97 => SimFault::Isolate(one),
+        _ => SimFault::Heal,
     };
     (rng.u64(1..120), fault)
 }
 
 /// Draws a fault for the consensus simulation.
-pub fn draw_consensus_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, Fault) {
+pub fn draw_consensus_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     let (one, other) = draw_pair(rng, members);
     let fault = match rng.u8(..100) {
-        0..20 => Fault::Crash(one),
-        20..24 => Fault::Resign(one),
-        24..28 => Fault::CrashAll,
-        28..48 => Fault::Start(one),
-        48..56 => Fault::StartAll,
-        56..64 => Fault::CutOneWay(one, other),
-        64..69 => Fault::Isolate(one),
-        69..72 => Fault::Split(one),
-        72..84 => Fault::Heal,
-        84..91 => Fault::BreakLinks(one),
-        91..97 => Fault::SetFsyncLatency(one, [2, 10, 60, 400, 4000][rng.usize(..5)]),
-        _ => Fault::SetVoteLoss([0, 5, 30][rng.usize(..3)]),
+        0..20 => SimFault::Crash(one),
+        20..24 => SimFault::Resign(one),
+        24..28 => SimFault::CrashAll,
+        28..48 => SimFault::Start(one),
+        48..56 => SimFault::StartAll,
+        56..64 => SimFault::CutOneWay(one, other),
+        64..69 => SimFault::Isolate(one),
+        69..72 => SimFault::Split(one),
+        72..84 => SimFault::Heal,
+        84..91 => SimFault::BreakLinks(one),
+        91..97 => SimFault::SetFsyncLatency(one, [2, 10, 60, 400, 4000][rng.usize(..5)]),
+        _ => SimFault::SetVoteLoss([0, 5, 30][rng.usize(..3)]),
     };
     (draw_delay(rng, 900), fault)
 }
 
 /// Draws a fault for the service simulation.
-pub fn draw_service_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, Fault) {
+pub fn draw_service_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     let (one, other) = draw_pair(rng, members);
     let fault = match rng.u8(..100) {
-        0..14 => Fault::Crash(one),
-        14..18 => Fault::Resign(one),
-        18..21 => Fault::CrashAll,
-        21..40 => Fault::Start(one),
-        40..50 => Fault::StartAll,
-        50..57 => Fault::CutOneWay(one, other),
-        57..62 => Fault::Isolate(one),
-        62..65 => Fault::Split(one),
-        65..78 => Fault::Heal,
-        78..82 => Fault::BreakLinks(one),
-        82..86 => Fault::BreakClients(one),
-        86..91 => Fault::SetFsyncLatency(one, [2, 10, 60, 300][rng.usize(..4)]),
-        91..95 => Fault::Pause(one, [50, 200, 700][rng.usize(..3)]),
-        95..97 => Fault::SetClockOffset(one, rng.i64(-5_000_000..5_000_000)),
-        _ => Fault::SetVoteLoss([0, 5, 30][rng.usize(..3)]),
+        0..14 => SimFault::Crash(one),
+        14..18 => SimFault::Resign(one),
+        18..21 => SimFault::CrashAll,
+        21..40 => SimFault::Start(one),
+        40..50 => SimFault::StartAll,
+        50..57 => SimFault::CutOneWay(one, other),
+        57..62 => SimFault::Isolate(one),
+        62..65 => SimFault::Split(one),
+        65..78 => SimFault::Heal,
+        78..82 => SimFault::BreakLinks(one),
+        82..86 => SimFault::BreakClients(one),
+        86..91 => SimFault::SetFsyncLatency(one, [2, 10, 60, 300][rng.usize(..4)]),
+        91..95 => SimFault::Pause(one, [50, 200, 700][rng.usize(..3)]),
+        95..97 => SimFault::SetClockOffset(one, rng.i64(-5_000_000..5_000_000)),
+        _ => SimFault::SetVoteLoss([0, 5, 30][rng.usize(..3)]),
     };
     (draw_delay(rng, 1_200), fault)
 }

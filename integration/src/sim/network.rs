@@ -12,20 +12,20 @@ pub type MemberIndex = usize;
 
 /// A connection between two members. Each array has one element per end.
 #[derive(Debug)]
-struct Link {
+struct SimLink {
     ends: [MemberIndex; 2],
-    /// True until that end closes the link.
+    /// For each end, true until that end closes the link.
     open: [bool; 2],
-    /// The arrival time of the last message sent from that end. Later messages cannot arrive earlier.
+    /// For each end, the arrival time of the last message that it sent. Later messages cannot arrive earlier.
     arrives_ms: [u64; 2],
-    /// True once a message sent from that end has been lost.
+    /// For each end, true once a message that it sent has been lost.
     has_lost_data: [bool; 2],
 }
 
 /// The links between members, and the directions that partitions block.
 #[derive(Debug, Default)]
 pub struct SimNetwork {
-    links: BTreeMap<LinkId, Link>,
+    links: BTreeMap<LinkId, SimLink>,
     next: LinkId,
     cut: BTreeSet<(MemberIndex, MemberIndex)>,
 }
@@ -34,7 +34,7 @@ impl SimNetwork {
     /// Opens a link from `from` to `to`.
     pub fn open_link(&mut self, from: MemberIndex, to: MemberIndex) -> LinkId {
         self.next += 1;
-        let link = Link { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
+        let link = SimLink { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
         self.links.insert(self.next, link);
         self.next
     }
@@ -74,7 +74,7 @@ impl SimNetwork {
 
     /// Returns the links that member `at` has open.
     pub fn links_of(&self, at: MemberIndex) -> Vec<LinkId> {
-        let is_open = |link: &Link| link.end(at).is_some_and(|end| link.open[end]);
+        let is_open = |link: &SimLink| link.end(at).is_some_and(|end| link.open[end]);
         self.links.iter().filter(|(_, link)| is_open(link)).map(|(id, _)| *id).collect()
     }
 
@@ -112,7 +112,7 @@ impl SimNetwork {
     }
 }
 
-impl Link {
+impl SimLink {
     fn end(&self, member: MemberIndex) -> Option<usize> {
         self.ends.iter().position(|end| *end == member)
     }

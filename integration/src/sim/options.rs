@@ -3,7 +3,7 @@
 /// The parameters of one run. `B` is the type of the bugs that can be planted.
 #[derive(Clone, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "the options are independent")]
-pub struct RunOptions<B> {
+pub struct SimOptions<B> {
     /// The seed of the RNG.
     pub seed: u64,
     /// Number of voting members.
@@ -20,9 +20,9 @@ pub struct RunOptions<B> {
     pub faults_ms: u64,
     /// Duration of the recovery phase, in milliseconds of virtual time.
     pub recovery_ms: u64,
-    /// The planted bug.
+    /// The bug to plant in this run, if any.
     pub planted_bug: Option<B>,
-    /// True to record the last events.
+    /// True to record a trace of the most recent events.
     pub trace: bool,
     /// Consensus only: the percentage of proposals that are reconfigurations.
     pub reconfig_percent: u8,
@@ -40,11 +40,11 @@ pub struct RunOptions<B> {
     pub has_accurate_clocks: bool,
 }
 
-impl<B> RunOptions<B> {
+impl<B> SimOptions<B> {
     /// Draws 3, 5 or 7 voters and up to two observers, and turns everything else off. Returns the RNG for more draws.
     pub(super) fn with_random_size(seed: u64) -> (fastrand::Rng, Self) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let options = RunOptions {
+        let options = SimOptions {
             seed,
             voters: [3, 3, 3, 5, 5, 7][rng.usize(..6)],
             observers: [0, 0, 1, 2][rng.usize(..4)],

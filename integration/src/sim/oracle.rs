@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::Quorum;
+use menagerie_core::zab::QuorumVerifier;
 
-use super::disk::Txn;
+use super::disk::EncodedTxn;
 use super::network::MemberIndex;
 use super::reconfig;
-use super::violation::{CommitHistory, Violation, violated};
-use super::world::{Member, Model};
+use super::violation::{CommitHistory, SimViolation, violated};
+use super::world::{SimMember, SimModel};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct ConsensusOracle {
 
 impl ConsensusOracle {
     /// Creates an oracle for an ensemble with the initial `quorum`.
-    pub fn new(quorum: Quorum) -> Self {
+    pub fn new(quorum: QuorumVerifier) -> Self {
         let (proposed, epoch_acks) = Default::default();
         ConsensusOracle { commits: CommitHistory::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
     }
@@ -35,7 +35,7 @@ impl ConsensusOracle {
     }
 
     /// Records a proposal, and checks that zxids are unique and consecutive within an epoch.
-    pub fn proposed(&mut self, at_ms: u64, zxid: Zxid, payload: bytes::Bytes) -> Result<(), Violation> {
+    pub fn proposed(&mut self, at_ms: u64, zxid: Zxid, payload: bytes::Bytes) -> Result<(), SimViolation> {
         let epoch = Zxid::new(zxid.epoch(), 0)..Zxid::new(zxid.epoch() + 1, 0);
         let last = self.proposed.range(epoch).next_back().map_or(0, |(last, _)| last.counter());
         if self.proposed.insert(zxid, payload).is_some() {
@@ -48,7 +48,7 @@ impl ConsensusOracle {
     }
 
     /// Records that a member acknowledged `epoch`, and checks that its acknowledged epochs strictly increase.
-    pub fn on_epoch_ack(&mut self, at_ms: u64, member: MemberIndex, epoch: u32) -> Result<(), Violation> {
+    pub fn on_epoch_ack(&mut self, at_ms: u64, member: MemberIndex, epoch: u32) -> Result<(), SimViolation> {
         let higher =
             self.epoch_acks.range((member, epoch)..).next().filter(|(member_index, _)| *member_index == member);
         if let Some((_, before)) = higher {
@@ -61,15 +61,15 @@ impl ConsensusOracle {
 
     /// Checks the acknowledgements with which a leader starts `epoch`. The leader may ignore the newest proposed
     /// configuration in its log only if that proposal never reached the disks of both quorums.
-    pub fn check_epoch_quorum<M: Model>(
+    pub fn check_epoch_quorum<M: SimModel>(
         &mut self,
         at_ms: u64,
-        members: &[Member<M>],
+        members: &[SimMember<M>],
         at: MemberIndex,
         epoch: u32,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         let Some((change, next)) = reconfig::pending_config(&members[at]) else { return Ok(()) };
-        let (current, next) = (Quorum::of(&members[at].config.ensemble), Quorum::of(&next));
+        let (current, next) = (QuorumVerifier::of(&members[at].config.ensemble), QuorumVerifier::of(&next));
         let index = |id: i64| members.iter().position(|member| member.id == id);
         let has_acked = |id| {
             index(id).is_some_and(|member_index| member_index == at || self.epoch_acks.contains(&(member_index, epoch)))
@@ -97,7 +97,7 @@ impl ConsensusOracle {
         at: MemberIndex,
         epoch: u32,
         applied: usize,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         self.commits.record_leader(at_ms, at, epoch)?;
         let earlier = self.commits.txns().partition_point(|(zxid, _)| zxid.epoch() < epoch);
         if applied < earlier {
@@ -108,14 +108,14 @@ impl ConsensusOracle {
     }
 
     /// Checks the transaction that member `at` applied at `index`. The first member to apply a transaction commits it.
-    pub fn on_apply<M: Model>(
+    pub fn on_apply<M: SimModel>(
         &mut self,
         at_ms: u64,
-        members: &[Member<M>],
+        members: &[SimMember<M>],
         at: MemberIndex,
         index: usize,
-        txn: &Txn,
-    ) -> Result<(), Violation> {
+        txn: &EncodedTxn,
+    ) -> Result<(), SimViolation> {
         if !self.commits.is_new(at_ms, at, index, txn)? {
             return Ok(());
         }

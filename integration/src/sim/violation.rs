@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::zab::Quorum;
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::QuorumVerifier;
 
-use super::disk::Txn;
+use super::disk::EncodedTxn;
 use super::network::MemberIndex;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
+pub struct SimViolation {
     /// The virtual time, in milliseconds.
     pub at_ms: u64,
     /// The name of the invariant.
@@ -20,37 +20,37 @@ pub struct Violation {
     pub detail: String,
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for SimViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "invariant \"{}\" violated at {} ms: {}", self.invariant, self.at_ms, self.detail)
     }
 }
 
-impl std::error::Error for Violation {}
+impl std::error::Error for SimViolation {}
 
-/// Returns a [`Violation`] as an error.
-pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Result<T, Violation> {
-    Err(Violation { at_ms, invariant, detail })
+/// Returns a [`SimViolation`] as an error.
+pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Result<T, SimViolation> {
+    Err(SimViolation { at_ms, invariant, detail })
 }
 
 /// The global sequence of committed transactions, and the leader of each epoch.
 #[derive(Debug)]
 pub struct CommitHistory {
-    txns: Vec<Txn>,
+    txns: Vec<EncodedTxn>,
     /// The quorum system of the last committed configuration.
-    quorum: Quorum,
+    quorum: QuorumVerifier,
     reconfigurations: usize,
     leaders: BTreeMap<u32, MemberIndex>,
 }
 
 impl CommitHistory {
     /// Creates an empty history for an ensemble with the initial `quorum`.
-    pub fn new(quorum: Quorum) -> Self {
+    pub fn new(quorum: QuorumVerifier) -> Self {
         CommitHistory { txns: Vec::new(), quorum, reconfigurations: 0, leaders: BTreeMap::new() }
     }
 
     /// Returns the committed transactions in order.
-    pub fn txns(&self) -> &[Txn] {
+    pub fn txns(&self) -> &[EncodedTxn] {
         &self.txns
     }
 
@@ -65,7 +65,7 @@ impl CommitHistory {
     }
 
     /// Records that member `at` leads `epoch`, and checks that it is the only leader of that epoch.
-    pub fn record_leader(&mut self, at_ms: u64, at: MemberIndex, epoch: u32) -> Result<(), Violation> {
+    pub fn record_leader(&mut self, at_ms: u64, at: MemberIndex, epoch: u32) -> Result<(), SimViolation> {
         match self.leaders.insert(epoch, at) {
             Some(other) => {
                 violated(at_ms, "one leader per epoch", format!("members {other} and {at} lead epoch {epoch}"))
@@ -74,8 +74,9 @@ impl CommitHistory {
         }
     }
 
-    /// Checks the transaction that member `at` applied at `index`. Returns true if it is the first to do so.
-    pub fn is_new(&self, at_ms: u64, at: MemberIndex, index: usize, txn: &Txn) -> Result<bool, Violation> {
+    /// Checks the transaction that member `at` applied at `index` against the committed sequence. Returns true if no
+    /// member has applied a transaction at that index before.
+    pub fn is_new(&self, at_ms: u64, at: MemberIndex, index: usize, txn: &EncodedTxn) -> Result<bool, SimViolation> {
         match self.txns.get(index) {
             Some(committed) if committed != txn => {
                 violated(at_ms, "agreement", format!("member {at} has {} at index {index}, not {}", txn.0, committed.0))
@@ -91,11 +92,11 @@ impl CommitHistory {
         &mut self,
         at_ms: u64,
         at: MemberIndex,
-        txn: &Txn,
-        next: Option<&Ensemble>,
+        txn: &EncodedTxn,
+        next: Option<&EnsembleConfig>,
         is_durable_on: impl Fn(i64) -> bool + Copy,
-    ) -> Result<(), Violation> {
-        let (zxid, next) = (txn.0, next.map(Quorum::of));
+    ) -> Result<(), SimViolation> {
+        let (zxid, next) = (txn.0, next.map(QuorumVerifier::of));
         if self.txns.last().is_some_and(|(last, _)| *last >= zxid) {
             return violated(at_ms, "total order", format!("member {at} commits {zxid} out of order"));
         }

@@ -1,21 +1,21 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`Model`] and its own behaviour through [`Driver`].
+//! A simulation adds its own state through [`SimModel`] and its own behaviour through [`SimDriver`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::wire::quorum::{Notification, Packet};
-use menagerie_core::zab::{Config, Input, LinkId, Output, WriteSeq};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
+use menagerie_core::zab::{LinkId, WriteSeq, ZabConfig, ZabInput, ZabOutput};
 
-use super::disk::{SimDisk, Txn};
-use super::event_queue::EventQueue;
-use super::nemesis::Fault;
+use super::disk::{EncodedTxn, SimDisk};
+use super::event_queue::SimEventQueue;
+use super::nemesis::SimFault;
 use super::network::{MemberIndex, SimNetwork};
-use super::options::RunOptions;
-use super::violation::Violation;
+use super::options::SimOptions;
+use super::violation::SimViolation;
 
 /// `tickTime` of simulated members, in milliseconds.
 pub const TICK_MS: u64 = 100;
@@ -23,10 +23,10 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait Model: Sized {
+pub trait SimModel: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
-    /// Additional events.
+    /// The events that only this kind of simulation has.
     type Event: Debug;
     /// The state of a member that a crash destroys.
     type Process;
@@ -40,10 +40,10 @@ pub trait Model: Sized {
     const TRACE_LINES: usize;
 
     /// Creates the model and its oracle. `servers` includes the spares, and `ensemble` does not.
-    fn new(servers: Ensemble, ensemble: &Ensemble) -> (Self, Self::Oracle);
+    fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, Self::Oracle);
 
-    /// Completes a member's Zab configuration, and creates its disk and machine.
-    fn new_machine(id: i64, config: &mut Config, options: &RunOptions<Self::Bug>) -> (SimDisk, Self::Machine);
+    /// Completes a member's Zab configuration, and creates its disk and the other state that survives a crash.
+    fn new_machine(id: i64, config: &mut ZabConfig, options: &SimOptions<Self::Bug>) -> (SimDisk, Self::Machine);
 
     /// Returns the member that handles `event`. The event is deferred while that member is paused.
     fn target(_event: &Self::Event) -> Option<MemberIndex> {
@@ -51,19 +51,19 @@ pub trait Model: Sized {
     }
 }
 
-/// The behaviour that is specific to one kind of simulation, implemented by its [`World`].
-pub trait Driver<M: Model> {
+/// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
+pub trait SimDriver<M: SimModel> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
     /// Draws the delay until the next fault, in milliseconds, and the fault.
-    fn draw_fault(&mut self) -> (u64, Fault);
+    fn draw_fault(&mut self) -> (u64, SimFault);
 
-    /// Applies a fault that only this model draws.
-    fn inject_model_fault(&mut self, _fault: Fault) {}
+    /// Applies a fault that the shared event loop does not handle: `BreakClients` or `SetClockOffset`.
+    fn inject_model_fault(&mut self, _fault: SimFault) {}
 
     /// Handles one of the model's own events.
-    fn handle(&mut self, event: M::Event) -> Result<(), Violation>;
+    fn handle(&mut self, event: M::Event) -> Result<(), SimViolation>;
 
     /// Starts a member's process from its disk. The error describes why recovery failed.
     fn recover(&mut self, at: MemberIndex) -> Result<(), String>;
@@ -72,19 +72,19 @@ pub trait Driver<M: Model> {
     fn on_crash(&mut self, at: MemberIndex, kept: usize);
 
     /// Passes an input to a member's Zab state machine, and processes the outputs.
-    fn zab_input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation>;
+    fn zab_input(&mut self, at: MemberIndex, input: ZabInput) -> Result<(), SimViolation>;
 
-    /// Processes all outputs of a member, and then calls [`World::schedule_sync_and_timer`].
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation>;
+    /// Processes all outputs of a member, and then calls [`SimWorld::schedule_sync_and_timer`].
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
 
     /// Handles a member's timer, which may be outdated.
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation>;
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
 
     /// Makes a member's writes up to `through` durable. Returns false if the disk failed.
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation>;
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation>;
 
     /// Reports to a member that its writes up to `through` are durable.
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation>;
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation>;
 
     /// Returns true if the running member `to` accepts a link from the running member `from`.
     fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool;
@@ -92,39 +92,40 @@ pub trait Driver<M: Model> {
     /// Draws the latency of a message on a peer link, in milliseconds.
     fn link_delay(&mut self) -> u64;
 
-    /// Handles the arrival of a message on a peer link, usually with [`World::deliver`].
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation>;
+    /// Handles the arrival of a message on a peer link, usually with [`SimWorld::deliver`].
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation>;
 
     /// Stores a received snapshot until the member installs it. Returns the last reconfiguration in it.
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble>;
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig>;
 
     /// Checks that the ensemble has recovered from all faults, and returns the statistics of the run.
-    fn finish(&mut self) -> Result<M::Report, Violation>;
+    fn finish(&mut self) -> Result<M::Report, SimViolation>;
 }
 
 /// A message on the link between a learner and its leader.
 #[derive(Debug)]
 pub enum LinkMessage {
     /// A Zab packet.
-    Packet(Packet),
+    Packet(ZabPacket),
     /// A SNAP packet, with the transactions that the snapshot contains.
-    Snapshot(Packet, Vec<Txn>),
+    Snapshot(ZabPacket, Vec<EncodedTxn>),
     /// The sender closed the link.
     Closed,
 }
 
-/// A scheduled event. The first field is the member that handles it, and a `u64` is that member's incarnation.
+/// A scheduled event. The first `MemberIndex` field is the member that handles it. A `u64` field is that member's
+/// incarnation (its number of starts) when the event was scheduled.
 #[derive(Debug)]
-pub enum Event<E> {
+pub enum SimEvent<E> {
     /// The member's timer fires.
     Timer(MemberIndex),
     /// An fsync completes.
     Synced(MemberIndex, u64, WriteSeq),
     /// A planted bug reports writes as durable without an fsync.
     FalselySynced(MemberIndex, u64, WriteSeq),
-    /// A vote arrives from the second member.
-    Vote(MemberIndex, MemberIndex, Notification),
-    /// An attempt to connect to the second member completes.
+    /// An election notification arrives. The fields are the recipient, the sender and the notification.
+    Vote(MemberIndex, MemberIndex, VoteNotification),
+    /// A learner's attempt to connect to a leader completes. The fields are the learner and the leader.
     Connect(MemberIndex, MemberIndex),
     /// A message arrives on a link.
     Receive(MemberIndex, LinkId, LinkMessage),
@@ -132,24 +133,24 @@ pub enum Event<E> {
     Flushed(MemberIndex, u64, LinkId),
     /// A log read for a learner completes. The range starts after the first zxid and ends with the second.
     LogRead(MemberIndex, u64, LinkId, Zxid, Zxid),
-    /// The election connection to the second member closes.
+    /// A member's election connection to a peer closes. The fields are the member and the peer.
     PeerDown(MemberIndex, MemberIndex),
-    /// The election connection to the second member opens.
+    /// A member's election connection to a peer opens. The fields are the member and the peer.
     PeerUp(MemberIndex, MemberIndex),
-    /// A pause ends.
+    /// A paused member resumes, and handles its deferred events.
     Resume(MemberIndex, u64),
     /// A fault is injected.
-    Fault(Fault),
-    /// An event of the model.
+    Fault(SimFault),
+    /// An event that is specific to one kind of simulation.
     Model(E),
 }
 
 /// One simulated server.
-pub struct Member<M: Model> {
+pub struct SimMember<M: SimModel> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
-    pub config: Config,
+    pub config: ZabConfig,
     /// The durable state and the unsynced writes.
     pub disk: SimDisk,
     /// The model's state that survives a crash.
@@ -161,15 +162,15 @@ pub struct Member<M: Model> {
     /// True while an fsync is in progress.
     pub is_syncing: bool,
     max_sync_ms: u64,
-    /// The time of the earliest scheduled [`Event::Timer`].
+    /// The time of the earliest scheduled [`SimEvent::Timer`].
     timer_ms: Option<u64>,
     /// While the member is paused, the events that have been deferred.
-    paused: Option<VecDeque<Event<M::Event>>>,
+    paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: Model> Member<M> {
-    fn new(id: i64, ensemble: Ensemble, options: &RunOptions<M::Bug>) -> Self {
-        let mut config = Config {
+impl<M: SimModel> SimMember<M> {
+    fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
+        let mut config = ZabConfig {
             tick_ms: TICK_MS,
             init_limit: 10,
             sync_limit: SYNC_LIMIT,
@@ -182,11 +183,11 @@ impl<M: Model> Member<M> {
             max_diff_syncs: 1,
             reads_history: options.reads_history,
             force_snapshot_sync: options.forces_snapshots,
-            ..Config::new(id, ensemble)
+            ..ZabConfig::new(id, ensemble)
         };
         let (disk, machine) = M::new_machine(id, &mut config, options);
         let (running, incarnation, is_syncing, timer_ms, paused) = Default::default();
-        Member { id, config, disk, machine, running, incarnation, is_syncing, max_sync_ms: 5, timer_ms, paused }
+        SimMember { id, config, disk, machine, running, incarnation, is_syncing, max_sync_ms: 5, timer_ms, paused }
     }
 
     /// Returns true if the process is running.
@@ -194,22 +195,22 @@ impl<M: Model> Member<M> {
         self.running.is_some()
     }
 
-    /// Returns true if the process is suspended by [`Fault::Pause`].
+    /// Returns true if the process is suspended by a pause fault.
     pub fn is_paused(&self) -> bool {
         self.paused.is_some()
     }
 }
 
 /// The complete state of one simulation run.
-pub struct World<M: Model> {
+pub struct SimWorld<M: SimModel> {
     /// The parameters of the run.
-    pub options: RunOptions<M::Bug>,
-    /// The only source of randomness.
+    pub options: SimOptions<M::Bug>,
+    /// The seeded RNG that chooses the faults, the latencies and the workload.
     pub rng: fastrand::Rng,
     /// The virtual time, in milliseconds.
     pub now_ms: u64,
     /// All servers, including spares, in the order of their ids.
-    pub members: Vec<Member<M>>,
+    pub members: Vec<SimMember<M>>,
     /// The links and partitions between members.
     pub network: SimNetwork,
     /// The checker of invariants.
@@ -220,28 +221,28 @@ pub struct World<M: Model> {
     pub events: u64,
     /// The number of successful log reads for learners that were far behind.
     pub log_reads: usize,
-    queue: EventQueue<Event<M::Event>>,
+    queue: SimEventQueue<SimEvent<M::Event>>,
     /// The deferred events of the member that is resuming now.
-    overdue: VecDeque<Event<M::Event>>,
+    overdue: VecDeque<SimEvent<M::Event>>,
     vote_loss_percent: u8,
     trace: VecDeque<String>,
 }
 
-impl<M: Model> World<M>
+impl<M: SimModel> SimWorld<M>
 where
-    Self: Driver<M>,
+    Self: SimDriver<M>,
 {
     /// Creates a world at time 0, with all members down.
-    pub fn new(options: RunOptions<M::Bug>) -> Self {
+    pub fn new(options: SimOptions<M::Bug>) -> Self {
         let ids = 1..=options.voters + options.observers + options.spares;
         let role = |id: i64| if id > options.voters { "observer" } else { "participant" };
         let lines: Vec<String> = ids.clone().map(|id| format!("server.{id}=host{id}:2888:3888:{}", role(id))).collect();
-        let servers: Ensemble = lines.join("\n").parse().unwrap_or_default();
+        let servers: EnsembleConfig = lines.join("\n").parse().unwrap_or_default();
         let mut ensemble = servers.clone();
         ensemble.members.retain(|id, _| *id <= options.voters + options.observers);
-        let members = ids.map(|id| Member::new(id, ensemble.clone(), &options)).collect();
+        let members = ids.map(|id| SimMember::new(id, ensemble.clone(), &options)).collect();
         let (model, oracle) = M::new(servers, &ensemble);
-        World {
+        SimWorld {
             rng: fastrand::Rng::with_seed(options.seed),
             options,
             now_ms: 0,
@@ -251,7 +252,7 @@ where
             model,
             events: 0,
             log_reads: 0,
-            queue: EventQueue::default(),
+            queue: SimEventQueue::default(),
             overdue: VecDeque::new(),
             vote_loss_percent: 0,
             trace: VecDeque::new(),
@@ -259,7 +260,7 @@ where
     }
 
     /// Runs the fault phase and the recovery phase, and then the final checks.
-    pub fn run(&mut self) -> Result<M::Report, Violation> {
+    pub fn run(&mut self) -> Result<M::Report, SimViolation> {
         self.schedule_initial_events();
         self.run_until(self.options.faults_ms)?;
         self.repair_faults()?;
@@ -268,8 +269,8 @@ where
     }
 
     /// Repeats a run, and returns its last events, one per line.
-    pub fn replay(options: &RunOptions<M::Bug>) -> Vec<String> {
-        let mut world = Self::new(RunOptions { trace: true, ..*options });
+    pub fn replay(options: &SimOptions<M::Bug>) -> Vec<String> {
+        let mut world = Self::new(SimOptions { trace: true, ..*options });
         // The caller already knows the result.
         let _ = world.run();
         world.into_trace()
@@ -279,17 +280,18 @@ where
     pub fn schedule_initial_events(&mut self) {
         for at in 0..self.members.len() {
             let delay = self.rng.u64(..50);
-            self.schedule(delay, Event::Fault(Fault::Start(at)));
+            self.schedule(delay, SimEvent::Fault(SimFault::Start(at)));
         }
         self.start_workload();
         let (delay, fault) = self.draw_fault();
-        self.schedule(500 + delay, Event::Fault(fault));
+        self.schedule(500 + delay, SimEvent::Fault(fault));
     }
 
-    /// Repairs all faults.
-    pub fn repair_faults(&mut self) -> Result<(), Violation> {
-        let disks = (0..self.members.len()).map(|at| Fault::SetFsyncLatency(at, 5));
-        [Fault::Heal, Fault::SetVoteLoss(0), Fault::StartAll]
+    /// Heals all partitions, starts all members, and resets vote loss and fsync latencies. Pauses end by themselves,
+    /// and clock offsets remain.
+    pub fn repair_faults(&mut self) -> Result<(), SimViolation> {
+        let disks = (0..self.members.len()).map(|at| SimFault::SetFsyncLatency(at, 5));
+        [SimFault::Heal, SimFault::SetVoteLoss(0), SimFault::StartAll]
             .into_iter()
             .chain(disks)
             .try_for_each(|fault| self.inject(fault))
@@ -329,7 +331,7 @@ where
     }
 
     /// Schedules an event `delay_ms` from now.
-    pub fn schedule(&mut self, delay_ms: u64, event: Event<M::Event>) {
+    pub fn schedule(&mut self, delay_ms: u64, event: SimEvent<M::Event>) {
         self.queue.schedule(self.now_ms + delay_ms, event);
     }
 
@@ -339,7 +341,7 @@ where
     }
 
     /// Takes the next event if it is due now and matches `predicate`.
-    pub fn next_now_if(&mut self, predicate: impl FnOnce(&Event<M::Event>) -> bool) -> Option<Event<M::Event>> {
+    pub fn next_now_if(&mut self, predicate: impl FnOnce(&SimEvent<M::Event>) -> bool) -> Option<SimEvent<M::Event>> {
         if !self.overdue.is_empty() {
             return self.overdue.pop_front_if(|event| predicate(event));
         }
@@ -355,7 +357,7 @@ where
     }
 
     /// Handles all events up to and including `end_ms`.
-    pub fn run_until(&mut self, end_ms: u64) -> Result<(), Violation> {
+    pub fn run_until(&mut self, end_ms: u64) -> Result<(), SimViolation> {
         while let Some((at_ms, event)) = self.queue.pop_until(end_ms) {
             self.now_ms = at_ms;
             self.events += 1;
@@ -370,20 +372,20 @@ where
     }
 
     /// Returns the member whose pause defers `event`.
-    fn target(event: &Event<M::Event>) -> Option<MemberIndex> {
+    fn target(event: &SimEvent<M::Event>) -> Option<MemberIndex> {
         match event {
-            Event::Timer(at)
-            | Event::Synced(at, ..)
-            | Event::FalselySynced(at, ..)
-            | Event::Vote(at, ..)
-            | Event::Connect(at, _)
-            | Event::Receive(at, ..)
-            | Event::Flushed(at, ..)
-            | Event::LogRead(at, ..)
-            | Event::PeerDown(at, _)
-            | Event::PeerUp(at, _) => Some(*at),
-            Event::Resume(..) | Event::Fault(_) => None,
-            Event::Model(event) => M::target(event),
+            SimEvent::Timer(at)
+            | SimEvent::Synced(at, ..)
+            | SimEvent::FalselySynced(at, ..)
+            | SimEvent::Vote(at, ..)
+            | SimEvent::Connect(at, _)
+            | SimEvent::Receive(at, ..)
+            | SimEvent::Flushed(at, ..)
+            | SimEvent::LogRead(at, ..)
+            | SimEvent::PeerDown(at, _)
+            | SimEvent::PeerUp(at, _) => Some(*at),
+            SimEvent::Resume(..) | SimEvent::Fault(_) => None,
+            SimEvent::Model(event) => M::target(event),
         }
     }
 
@@ -392,13 +394,13 @@ where
         self.members[at].is_up() && self.members[at].incarnation == incarnation
     }
 
-    fn dispatch(&mut self, event: Event<M::Event>) -> Result<(), Violation> {
+    fn dispatch(&mut self, event: SimEvent<M::Event>) -> Result<(), SimViolation> {
         match event {
-            Event::Timer(at) => {
+            SimEvent::Timer(at) => {
                 self.members[at].timer_ms.take_if(|timer_ms| *timer_ms <= self.now_ms);
                 self.on_timer(at)
             }
-            Event::Synced(at, incarnation, through) if self.is_current(at, incarnation) => {
+            SimEvent::Synced(at, incarnation, through) if self.is_current(at, incarnation) => {
                 self.members[at].is_syncing = false;
                 if self.sync_disk(at, through)? {
                     return self.on_persisted(at, through);
@@ -406,49 +408,49 @@ where
                 self.crash(at);
                 Ok(())
             }
-            Event::FalselySynced(at, incarnation, through) if self.is_current(at, incarnation) => {
+            SimEvent::FalselySynced(at, incarnation, through) if self.is_current(at, incarnation) => {
                 self.on_persisted(at, through)
             }
-            Event::Vote(at, from, notification) if self.network.reaches(from, at) => {
-                self.zab_input(at, Input::Notification { from: self.members[from].id, notification })
+            SimEvent::Vote(at, from, notification) if self.network.reaches(from, at) => {
+                self.zab_input(at, ZabInput::Notification { from: self.members[from].id, notification })
             }
-            Event::Connect(at, to) if self.members[at].is_up() => self.connect(at, to),
-            Event::Receive(at, link, message) => self.receive(link, at, message),
-            Event::Flushed(at, incarnation, link) if self.is_current(at, incarnation) => {
-                self.zab_input(at, Input::Flushed { link })
+            SimEvent::Connect(at, to) if self.members[at].is_up() => self.connect(at, to),
+            SimEvent::Receive(at, link, message) => self.receive(link, at, message),
+            SimEvent::Flushed(at, incarnation, link) if self.is_current(at, incarnation) => {
+                self.zab_input(at, ZabInput::Flushed { link })
             }
-            Event::LogRead(at, incarnation, link, after, through) if self.is_current(at, incarnation) => {
+            SimEvent::LogRead(at, incarnation, link, after, through) if self.is_current(at, incarnation) => {
                 let (limit, is_purged) = (self.rng.usize(1..6), self.rng.u8(..20) == 0);
                 let entries = self.members[at].disk.read_log(after, through, limit).filter(|_| !is_purged);
                 self.log_reads += usize::from(entries.is_some());
                 self.zab_input(
                     at,
-                    entries.map_or(Input::NoHistory { link }, |entries| Input::History { link, entries }),
+                    entries.map_or(ZabInput::NoHistory { link }, |entries| ZabInput::History { link, entries }),
                 )
             }
-            Event::PeerDown(at, peer) if !self.members[peer].is_up() => {
-                self.zab_input(at, Input::ElectionLinkDown { peer: self.members[peer].id })
+            SimEvent::PeerDown(at, peer) if !self.members[peer].is_up() => {
+                self.zab_input(at, ZabInput::ElectionLinkDown { peer: self.members[peer].id })
             }
-            Event::PeerUp(at, peer) if self.members[peer].is_up() => {
-                self.zab_input(at, Input::ElectionLinkUp { peer: self.members[peer].id })
+            SimEvent::PeerUp(at, peer) if self.members[peer].is_up() => {
+                self.zab_input(at, ZabInput::ElectionLinkUp { peer: self.members[peer].id })
             }
-            Event::Resume(at, incarnation) if self.is_current(at, incarnation) => {
+            SimEvent::Resume(at, incarnation) if self.is_current(at, incarnation) => {
                 self.overdue = self.members[at].paused.take().unwrap_or_default();
                 while let Some(event) = self.overdue.pop_front() {
                     self.dispatch(event)?;
                 }
                 Ok(())
             }
-            Event::Fault(fault) if !self.faults_have_ended() => {
+            SimEvent::Fault(fault) if !self.faults_have_ended() => {
                 // The initial starts, in the first 50 ms, do not trigger further faults.
                 if self.now_ms > 50 {
                     let (delay, next) = self.draw_fault();
-                    self.schedule(delay, Event::Fault(next));
+                    self.schedule(delay, SimEvent::Fault(next));
                 }
                 self.inject(fault)
             }
-            Event::Model(event) => self.handle(event),
-            // The guard above failed, so the event is outdated or lost.
+            SimEvent::Model(event) => self.handle(event),
+            // The condition on the event's match arm did not hold, so the event is outdated or lost.
             _ => Ok(()),
         }
     }
@@ -460,38 +462,38 @@ where
             && !std::mem::replace(&mut member.is_syncing, true)
         {
             let (delay, incarnation) = (self.rng.u64(..=member.max_sync_ms), member.incarnation);
-            self.schedule(delay, Event::Synced(at, incarnation, newest));
+            self.schedule(delay, SimEvent::Synced(at, incarnation, newest));
         }
         if due_ms < self.ends_ms() && self.members[at].timer_ms.is_none_or(|timer_ms| due_ms < timer_ms) {
             self.members[at].timer_ms = Some(due_ms);
-            self.schedule(due_ms.saturating_sub(self.now_ms), Event::Timer(at));
+            self.schedule(due_ms.saturating_sub(self.now_ms), SimEvent::Timer(at));
         }
     }
 
     /// Performs the Zab outputs that work the same in every model, and ignores the others.
-    pub fn zab_output(&mut self, at: MemberIndex, output: Output) {
+    pub fn zab_output(&mut self, at: MemberIndex, output: ZabOutput) {
         let incarnation = self.members[at].incarnation;
         match output {
-            Output::Notify { to, notification } if self.rng.u8(..100) >= self.vote_loss_percent => {
+            ZabOutput::Notify { to, notification } if self.rng.u8(..100) >= self.vote_loss_percent => {
                 let delay = self.draw_latency();
-                self.schedule(delay, Event::Vote((to - 1) as usize, at, notification));
+                self.schedule(delay, SimEvent::Vote((to - 1) as usize, at, notification));
             }
-            Output::Connect { leader } => {
+            ZabOutput::Connect { leader } => {
                 let delay = self.draw_latency();
-                self.schedule(delay, Event::Connect(at, (leader - 1) as usize));
+                self.schedule(delay, SimEvent::Connect(at, (leader - 1) as usize));
             }
-            Output::Flush { link } => {
+            ZabOutput::Flush { link } => {
                 let sent_ms = self.now_ms + self.draw_latency();
                 if let Some((_, at_ms)) = self.network.send(link, at, sent_ms) {
-                    self.schedule(at_ms - self.now_ms, Event::Flushed(at, incarnation, link));
+                    self.schedule(at_ms - self.now_ms, SimEvent::Flushed(at, incarnation, link));
                 }
             }
-            Output::ReadHistory { link, after, through, .. } => {
+            ZabOutput::ReadHistory { link, after, through, .. } => {
                 let delay = self.rng.u64(..30);
-                self.schedule(delay, Event::LogRead(at, incarnation, link, after, through));
+                self.schedule(delay, SimEvent::LogRead(at, incarnation, link, after, through));
             }
-            Output::Disconnect { link } => self.disconnect(at, link),
-            Output::Activated(members) => self.members[at].config.ensemble = members,
+            ZabOutput::Disconnect { link } => self.disconnect(at, link),
+            ZabOutput::Activated(members) => self.members[at].config.ensemble = members,
             _ => {}
         }
     }
@@ -500,41 +502,41 @@ where
     pub fn send(&mut self, from: MemberIndex, link: LinkId, message: LinkMessage) {
         let arrives_ms = self.now_ms + self.link_delay();
         if let Some((to, at_ms)) = self.network.send(link, from, arrives_ms) {
-            self.schedule(at_ms - self.now_ms, Event::Receive(to, link, message));
+            self.schedule(at_ms - self.now_ms, SimEvent::Receive(to, link, message));
         }
     }
 
     /// Passes a message to a member, unless the member is down or the link has lost data.
-    pub fn deliver(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+    pub fn deliver(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         if !self.members[to].is_up() || !self.network.try_deliver(link, to) {
             return Ok(());
         }
         match message {
-            LinkMessage::Packet(packet) => self.zab_input(to, Input::Packet { link, packet }),
+            LinkMessage::Packet(packet) => self.zab_input(to, ZabInput::Packet { link, packet }),
             LinkMessage::Snapshot(packet, snapshot) => {
                 let members = self.store_snapshot(link, to, snapshot);
-                self.zab_input(to, Input::Packet { link, packet })?;
+                self.zab_input(to, ZabInput::Packet { link, packet })?;
                 if let Some(members) = members {
-                    self.zab_input(to, Input::SnapshotMembers { link, members })?;
+                    self.zab_input(to, ZabInput::SnapshotMembers { link, members })?;
                 }
-                self.zab_input(to, Input::SnapshotReceived { link })
+                self.zab_input(to, ZabInput::SnapshotReceived { link })
             }
             LinkMessage::Closed => {
                 self.network.close(link, to);
-                self.zab_input(to, Input::LinkClosed { link })
+                self.zab_input(to, ZabInput::LinkClosed { link })
             }
         }
     }
 
-    fn connect(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), Violation> {
+    fn connect(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), SimViolation> {
         let leader = self.members[to].id;
         let is_reachable = self.network.reaches(from, to) && self.network.reaches(to, from);
         if !is_reachable || !self.members[to].is_up() || !self.accepts(from, to) {
-            return self.zab_input(from, Input::ConnectFailed { leader });
+            return self.zab_input(from, ZabInput::ConnectFailed { leader });
         }
         let link = self.network.open_link(from, to);
-        self.zab_input(to, Input::Accepted { link })?;
-        self.zab_input(from, Input::Connected { link, leader })
+        self.zab_input(to, ZabInput::Accepted { link })?;
+        self.zab_input(from, ZabInput::Connected { link, leader })
     }
 
     fn disconnect(&mut self, at: MemberIndex, link: LinkId) {
@@ -542,32 +544,32 @@ where
         self.network.close(link, at);
     }
 
-    fn inject(&mut self, fault: Fault) -> Result<(), Violation> {
+    fn inject(&mut self, fault: SimFault) -> Result<(), SimViolation> {
         let count = self.members.len();
         match fault {
-            Fault::Crash(at) => self.crash(at),
-            Fault::CrashAll => (0..count).for_each(|at| self.crash(at)),
-            Fault::Resign(at) => self.zab_input(at, Input::Resign)?,
-            Fault::Start(at) => self.start(at)?,
-            Fault::StartAll => (0..count).try_for_each(|at| self.start(at))?,
-            Fault::CutOneWay(from, to) => self.network.cut(from, to),
-            Fault::Isolate(one) => self.network.partition(count, |at| at == one),
-            Fault::Split(boundary) => self.network.partition(count, |at| at < boundary),
-            Fault::Heal => self.network.heal(),
-            Fault::BreakLinks(at) => {
+            SimFault::Crash(at) => self.crash(at),
+            SimFault::CrashAll => (0..count).for_each(|at| self.crash(at)),
+            SimFault::Resign(at) => self.zab_input(at, ZabInput::Resign)?,
+            SimFault::Start(at) => self.start(at)?,
+            SimFault::StartAll => (0..count).try_for_each(|at| self.start(at))?,
+            SimFault::CutOneWay(from, to) => self.network.cut(from, to),
+            SimFault::Isolate(one) => self.network.partition(count, |at| at == one),
+            SimFault::Split(boundary) => self.network.partition(count, |at| at < boundary),
+            SimFault::Heal => self.network.heal(),
+            SimFault::BreakLinks(at) => {
                 for link in self.network.links_of(at) {
                     self.disconnect(at, link);
-                    self.zab_input(at, Input::LinkClosed { link })?;
+                    self.zab_input(at, ZabInput::LinkClosed { link })?;
                 }
             }
-            Fault::SetFsyncLatency(at, max_sync_ms) => self.members[at].max_sync_ms = max_sync_ms,
-            Fault::SetVoteLoss(percent) => self.vote_loss_percent = percent,
-            Fault::Pause(at, pause_ms) if self.members[at].is_up() && !self.members[at].is_paused() => {
+            SimFault::SetFsyncLatency(at, max_sync_ms) => self.members[at].max_sync_ms = max_sync_ms,
+            SimFault::SetVoteLoss(percent) => self.vote_loss_percent = percent,
+            SimFault::Pause(at, pause_ms) if self.members[at].is_up() && !self.members[at].is_paused() => {
                 self.members[at].paused = Some(VecDeque::new());
-                self.schedule(pause_ms, Event::Resume(at, self.members[at].incarnation));
+                self.schedule(pause_ms, SimEvent::Resume(at, self.members[at].incarnation));
             }
-            Fault::Pause(..) => {}
-            Fault::BreakClients(_) | Fault::SetClockOffset(..) => self.inject_model_fault(fault),
+            SimFault::Pause(..) => {}
+            SimFault::BreakClients(_) | SimFault::SetClockOffset(..) => self.inject_model_fault(fault),
         }
         Ok(())
     }
@@ -592,24 +594,24 @@ where
         self.on_crash(at, kept);
         (self.members[at].running, self.members[at].paused) = (None, None);
         if resets_connections {
-            self.notify_peers(at, Event::PeerDown);
+            self.notify_peers(at, SimEvent::PeerDown);
         }
         self.network.remove_closed_links();
     }
 
     /// Starts a member, unless it is running.
-    pub fn start(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    pub fn start(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let (member, at_ms) = (&mut self.members[at], self.now_ms);
         if member.is_up() {
             return Ok(());
         }
         (member.incarnation, member.is_syncing, member.timer_ms) = (member.incarnation + 1, false, None);
-        self.recover(at).map_err(|detail| Violation { at_ms, invariant: "a member can restart", detail })?;
-        self.notify_peers(at, Event::PeerUp);
+        self.recover(at).map_err(|detail| SimViolation { at_ms, invariant: "a member can restart", detail })?;
+        self.notify_peers(at, SimEvent::PeerUp);
         self.process_outputs(at)
     }
 
-    fn notify_peers(&mut self, at: MemberIndex, event: fn(MemberIndex, MemberIndex) -> Event<M::Event>) {
+    fn notify_peers(&mut self, at: MemberIndex, event: fn(MemberIndex, MemberIndex) -> SimEvent<M::Event>) {
         for peer in (0..self.members.len()).filter(|peer| *peer != at) {
             let delay = self.draw_latency();
             self.schedule(delay, event(peer, at));

@@ -3,10 +3,10 @@
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 
-use super::{HoldBarrier, WaitForBarrier};
+use super::{BarrierHoldBuilder, BarrierWaitBuilder};
 use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
 
 /// A barrier that blocks waiting processes until it is lifted. See [the module](crate::barrier) for its guarantees.
@@ -29,23 +29,23 @@ pub struct Barrier(());
 
 impl Barrier {
     /// Waits until there is no barrier at `path`. Returns a builder: set any options, then await it.
-    pub fn wait(path: impl Into<String>) -> WaitForBarrier {
+    pub fn wait(path: impl Into<String>) -> BarrierWaitBuilder {
         Barrier::at(path).wait()
     }
 
     /// Raises a barrier at `path` that stays up while the returned guard and this session are alive.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn hold(path: impl Into<String>) -> HoldBarrier {
+    pub fn hold(path: impl Into<String>) -> BarrierHoldBuilder {
         Barrier::at(path).hold()
     }
 
-    /// Raises a barrier at `path` that stays up until it is lifted. See [`BoundBarrier::raise`].
+    /// Raises a barrier at `path` that stays up until it is lifted. See [`BarrierHandle::raise`].
     pub async fn raise(path: impl Into<String>) -> Result<(), Error> {
         Barrier::at(path).raise().await
     }
 
-    /// Lifts the barrier at `path`. See [`BoundBarrier::lift`].
+    /// Lifts the barrier at `path`. See [`BarrierHandle::lift`].
     pub async fn lift(path: impl Into<String>) -> Result<bool, Error> {
         Barrier::at(path).lift().await
     }
@@ -61,8 +61,8 @@ impl Barrier {
     /// barrier.wait().await?;
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundBarrier {
-        BoundBarrier { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> BarrierHandle {
+        BarrierHandle { client: None, path: path.into() }
     }
 }
 
@@ -79,24 +79,24 @@ impl Barrier {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundBarrier {
+pub struct BarrierHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundBarrier {
+impl BarrierHandle {
     on_client!(client);
 
     /// Waits until the barrier is lifted. Returns a builder: set any options, then await it.
-    pub fn wait(&self) -> WaitForBarrier {
-        WaitForBarrier::new(self.client.clone(), self.path.clone())
+    pub fn wait(&self) -> BarrierWaitBuilder {
+        BarrierWaitBuilder::new(self.client.clone(), self.path.clone())
     }
 
     /// Raises a barrier that stays up while the returned guard and this session are alive.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn hold(&self) -> HoldBarrier {
-        HoldBarrier::new(self.client.clone(), self.path.clone())
+    pub fn hold(&self) -> BarrierHoldBuilder {
+        BarrierHoldBuilder::new(self.client.clone(), self.path.clone())
     }
 
     /// Raises a barrier that stays up until it is lifted, even after this session or process ends.
@@ -113,7 +113,8 @@ impl BoundBarrier {
         loop {
             match client.create(&self.path, "", CreateMode::Persistent).await {
                 Err(error) if !error.is_node_exists() => {
-                    parents::prepare_create_retry(&client, path::parent(&self.path), Parents::default(), error).await?;
+                    parents::prepare_create_retry(&client, path::parent(&self.path), ParentPolicy::default(), error)
+                        .await?;
                 }
                 // `NODEEXISTS` counts as success: an earlier attempt whose reply was lost may have created the znode.
                 _ => return Ok(()),

@@ -9,8 +9,8 @@ use menagerie_core::client::Client;
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
-use crate::guard::held::{Held, HoldOptions, with};
-use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::guard::held::{HeldResource, HoldOptions, with};
+use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
 use crate::wait_queue::exclusive::ExclusiveClaim;
@@ -27,19 +27,19 @@ use crate::wait_queue::exclusive::ExclusiveClaim;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the barrier is not raised until this is awaited"]
-pub struct HoldBarrier {
+pub struct BarrierHoldBuilder {
     client: Option<Client>,
     path: String,
     payload: Bytes,
-    parents: Parents,
+    parents: ParentPolicy,
     timeout: Option<Duration>,
 }
 
-impl HoldBarrier {
+impl BarrierHoldBuilder {
     with!(BarrierGuard, BarrierGuard::lift);
 
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        HoldBarrier { client, path, payload: Bytes::new(), parents: Parents::default(), timeout: None }
+        BarrierHoldBuilder { client, path, payload: Bytes::new(), parents: ParentPolicy::default(), timeout: None }
     }
 
     /// Sets the data of the barrier znode, for example to show operators which process holds it.
@@ -56,7 +56,7 @@ impl HoldBarrier {
 
     async fn hold(self) -> Result<BarrierGuard, Error> {
         let client = ambient::resolve(self.client, &self.path).await?;
-        let HoldBarrier { path, payload, parents, .. } = self;
+        let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
         let hold_options = HoldOptions::until_expiry("barrier");
         let acquired =
@@ -65,7 +65,7 @@ impl HoldBarrier {
     }
 }
 
-impl IntoFuture for HoldBarrier {
+impl IntoFuture for BarrierHoldBuilder {
     type Output = Result<BarrierGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -90,8 +90,8 @@ impl IntoFuture for HoldBarrier {
 ///
 /// Dropping the guard lifts the barrier in the background. Use [`BarrierGuard::lift`] to wait for the result.
 ///
-/// The guard dereferences to [`Held`]. Its [`lost`](Held::lost) future resolves when the barrier is, or may be, no
-/// longer up.
+/// The guard dereferences to [`HeldResource`]. Its [`lost`](HeldResource::lost) future resolves when the barrier is, or
+/// may be, no longer up.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -107,7 +107,7 @@ impl IntoFuture for HoldBarrier {
 #[derive(Debug)]
 #[must_use = "dropping the guard lifts the barrier"]
 pub struct BarrierGuard {
-    held: Held,
+    held: HeldResource,
 }
 
 impl BarrierGuard {
@@ -125,9 +125,9 @@ impl BarrierGuard {
 }
 
 impl Deref for BarrierGuard {
-    type Target = Held;
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }

@@ -10,13 +10,13 @@
 //! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** A waiter proceeds only after the barrier znode has been deleted. If the barrier is raised again
+//! * **Guarantee.** A waiter proceeds only once it finds no barrier znode. If the barrier is raised again
 //!   before the waiter rechecks it, the waiter keeps waiting.
 //! * **Failures.** A held barrier ([`Barrier::hold`]) is lifted when its holder's session ends. A raised barrier
 //!   ([`Barrier::raise`]) stays up until it is lifted explicitly. Waiters keep waiting across disconnects, and fail if
 //!   their session expires. A lost reply never creates a second barrier.
-//! * **Fencing.** The holder has a [fencing token](crate::Held::token). Waiters have none: the barrier may be raised
-//!   again right after a wait returns.
+//! * **Fencing.** The holder has a [fencing token](crate::HeldResource::token). Waiters have none: the barrier may be
+//!   raised again right after a wait returns.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a
 //!   cancelled `raise`, which may still take effect.
 //! * **Layout.** The barrier is the znode `<path>`, as in Apache Curator's `DistributedBarrier`. A held barrier is
@@ -27,6 +27,6 @@ mod handle;
 mod hold;
 mod wait;
 
-pub use handle::{Barrier, BoundBarrier};
-pub use hold::{BarrierGuard, HoldBarrier};
-pub use wait::WaitForBarrier;
+pub use handle::{Barrier, BarrierHandle};
+pub use hold::{BarrierGuard, BarrierHoldBuilder};
+pub use wait::BarrierWaitBuilder;

@@ -25,15 +25,15 @@ use crate::session::timeout::WaitTimeout;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the wait does not start until this is awaited"]
-pub struct WaitForBarrier {
+pub struct BarrierWaitBuilder {
     client: Option<Client>,
     path: String,
     timeout: Option<Duration>,
 }
 
-impl WaitForBarrier {
+impl BarrierWaitBuilder {
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        WaitForBarrier { client, path, timeout: None }
+        BarrierWaitBuilder { client, path, timeout: None }
     }
 
     on_client!(client);
@@ -62,7 +62,7 @@ impl WaitForBarrier {
     }
 }
 
-impl IntoFuture for WaitForBarrier {
+impl IntoFuture for BarrierWaitBuilder {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

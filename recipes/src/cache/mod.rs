@@ -26,9 +26,9 @@
 //!
 //! # Failure handling
 //!
-//! - While disconnected, the cache keeps serving its last contents and emits [`Event::Suspended`].
+//! - While disconnected, the cache keeps serving its last contents and emits [`CacheEvent::Suspended`].
 //! - Servers do not replay the events that a persistent watch missed, so the cache reloads the whole subtree after
-//!   every reconnect and then emits [`Event::Resynced`].
+//!   every reconnect and then emits [`CacheEvent::Resynced`].
 //! - If the session expires, the cache continues in a new session with the same settings.
 //! - If the root does not exist, the cache waits for it to be created.
 //! - A payload that cannot be decoded yields an error in the event stream. Only that znode is left out of the cache.
@@ -36,7 +36,7 @@
 //! # Fencing
 //!
 //! None: a cache always lags slightly behind the server. If a write depends on a cached value, make it conditional on
-//! the version or use [`Txn`](crate::Txn).
+//! the version or use [`TxnRunner`](crate::TxnRunner).
 //!
 //! # Cost
 //!
@@ -62,12 +62,12 @@ use std::sync::Arc;
 use crate::common::error::Error;
 use crate::watch::mirror::TreeMirror;
 
-pub use crate::watch::mirror::{Event, Events, Node, Snapshot};
+pub use crate::watch::mirror::{CacheEvent, CacheEventStream, CacheSnapshot, CachedNode};
 pub use builder::CacheBuilder;
 
 /// An in-memory copy of a subtree. See the [module documentation](self) for its guarantees.
 ///
-/// The cache stops and removes its watch once it and all its [`Events`] streams are dropped.
+/// The cache stops and removes its watch once it and all its [`CacheEventStream`] streams are dropped.
 ///
 /// Uses the [ambient client](crate::ambient) unless [`on`](CacheBuilder::on) sets another one.
 ///
@@ -114,12 +114,12 @@ impl<T: Send + Sync + 'static> Cache<T> {
     /// Returns an immutable snapshot of the current contents.
     ///
     /// This is cheap and does not contact the server. The snapshot is empty until the cache is [`ready`](Cache::ready).
-    pub fn snapshot(&self) -> Snapshot<T> {
+    pub fn snapshot(&self) -> CacheSnapshot<T> {
         self.mirror.snapshot()
     }
 
     /// Returns the znode at `path` from the current [`snapshot`](Cache::snapshot), if it is cached.
-    pub fn get(&self, path: &str) -> Option<Arc<Node<T>>> {
+    pub fn get(&self, path: &str) -> Option<Arc<CachedNode<T>>> {
         self.snapshot().get(path).cloned()
     }
 
@@ -136,19 +136,19 @@ impl<T: Send + Sync + 'static> Cache<T> {
     /// # use menagerie_core::wire::CreateMode;
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// # client.create("/limits", "0", CreateMode::Persistent).await?;
-    /// use menagerie_recipes::cache::{Cache, Event};
+    /// use menagerie_recipes::cache::{Cache, CacheEvent};
     /// let limits = Cache::<u32>::at("/limits").on(&client).await?;
     /// let mut events = limits.events();
     /// client.create("/limits/downloads", "20", CreateMode::Persistent).await?;
     /// while let Some(event) = events.next().await {
-    ///     if let Event::Added(node) = event? {
+    ///     if let CacheEvent::Added(node) = event? {
     ///         println!("{} is {}", node.path, node.value);
     ///         # if &*node.path == "/limits/downloads" { break }
     ///     }
     /// }
     /// # Ok(()) });
     /// ```
-    pub fn events(&self) -> Events<T> {
+    pub fn events(&self) -> CacheEventStream<T> {
         self.mirror.events()
     }
 }

@@ -61,7 +61,7 @@ impl CodecError {
 }
 
 /// A shared, type-erased codec, as stored by recipes with typed payloads.
-pub(crate) type AnyCodec<T> = Arc<dyn Codec<T> + Send + Sync>;
+pub(crate) type DynCodec<T> = Arc<dyn Codec<T> + Send + Sync>;
 
 /// A codec that passes bytes through unchanged.
 ///
@@ -112,8 +112,8 @@ impl Codec<String> for Text {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Shared, codec::Be32};
-/// let permits = Shared::open_as(Be32, "/pool/permits", 258).on(&client).await?;
+/// use menagerie_recipes::{SharedValue, codec::Be32};
+/// let permits = SharedValue::open_as(Be32, "/pool/permits", 258).on(&client).await?;
 /// assert_eq!(client.get_data(permits.path()).await?.0, &[0, 0, 1, 2][..]);
 /// # Ok(()) });
 /// ```
@@ -201,11 +201,11 @@ mod tests {
         }
         assert_eq!(&Be32.encode(&258).unwrap()[..], [0, 0, 1, 2]);
         assert_eq!(&Be64.encode(&i64::MIN).unwrap()[..], [0x80, 0, 0, 0, 0, 0, 0, 0]);
-        for (bytes, other) in [(&b""[..], 0), (b"1", 1), (&[0; 9], 9)] {
+        for (bytes, length) in [(&b""[..], 0), (b"1", 1), (&[0; 9], 9)] {
             let bytes = Bytes::from_static(bytes);
             let errors =
                 [Be32.decode(&bytes).unwrap_err(), Be64.decode(&bytes).unwrap_err()].map(|error| error.to_string());
-            assert_eq!(errors, [4, 8].map(|wanted| format!("payload: expected {wanted} bytes, not {other}")));
+            assert_eq!(errors, [4, 8].map(|wanted| format!("payload: expected {wanted} bytes, not {length}")));
         }
     }
 }

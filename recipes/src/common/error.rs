@@ -47,9 +47,10 @@ pub enum Error {
     /// Create a new client to continue. Recipes never restore exclusive access in a new session automatically.
     #[error("the session has expired")]
     SessionExpired,
-    /// The timeout elapsed before the wait completed.
+    /// The timeout elapsed before the operation completed.
     ///
-    /// The wait leaves nothing on the server, except for a durable lock that was being reclaimed.
+    /// A timed-out acquisition leaves no znode behind, unless it was reclaiming a durable lock. A timed-out write, such
+    /// as a queue put or a migration step, may have been applied.
     #[error("timed out after {after:?} waiting for {path}{}", reason_suffix(unavailable_reason.as_ref()))]
     Timeout {
         /// The path that was waited for.
@@ -248,7 +249,8 @@ impl<E: Into<Error>> From<GuardedWorkError<E>> for Error {
     }
 }
 
-/// The error returned by [`Held::run`](crate::Held::run): either the guard was lost, or the work failed.
+/// The error returned by [`HeldResource::run`](crate::HeldResource::run): either the guard was lost, or the work
+/// failed.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -309,16 +311,17 @@ pub enum LossReason {
     /// A server reported that the session has expired.
     #[error("the session has expired")]
     SessionExpired,
-    /// The client was closed.
+    /// The session can no longer be used, for example because the client was closed or its runtime shut down.
     #[error("the client was closed")]
     SessionClosed,
     /// Another client deleted the znode.
     #[error("the znode was deleted")]
     NodeDeleted,
-    /// Revocation was requested, and the holder's `revoke_after` grace period elapsed.
+    /// The holder did not release in time when asked to: its `revoke_after` grace period, or a partition's
+    /// `release_within`, elapsed.
     #[error("the grace period after a revocation request elapsed")]
     Revoked,
-    /// The holder's [`lease`](crate::lock::Acquire::lease) ran out.
+    /// The holder's [`lease`](crate::lock::LockBuilder::lease) ran out.
     #[error("the lease ran out")]
     LeaseEnded,
     /// The holder released or dropped the guard.

@@ -2,12 +2,12 @@
 
 /// An incremental 64-bit FNV-1a hasher. The field is the hash of the bytes added so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Fnv(pub(crate) u64);
+pub(crate) struct FnvHasher(pub(crate) u64);
 
-impl Fnv {
+impl FnvHasher {
     /// Creates a hasher in its initial state (the FNV offset basis).
     pub(crate) fn new() -> Self {
-        Fnv(0xcbf2_9ce4_8422_2325)
+        FnvHasher(0xcbf2_9ce4_8422_2325)
     }
 
     pub(crate) fn add(&mut self, bytes: &[u8]) {
@@ -26,9 +26,9 @@ mod tests {
         for (text, expected) in
             [("", 0xcbf2_9ce4_8422_2325), ("a", 0xaf63_dc4c_8601_ec8c), ("foobar", 0x8594_4171_f739_67e8)]
         {
-            let mut sum = Fnv::new();
-            sum.add(text.as_bytes());
-            assert_eq!(sum.0, expected, "{text}");
+            let mut hasher = FnvHasher::new();
+            hasher.add(text.as_bytes());
+            assert_eq!(hasher.0, expected, "{text}");
         }
     }
 }

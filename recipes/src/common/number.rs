@@ -24,7 +24,7 @@ pub(crate) fn parse(digits: &str) -> Option<SequenceNumber> {
     if digits.starts_with('+') {
         return None;
     }
-    let counted = digits.parse::<i32>().map(|number| SequenceNumber::from(number.cast_unsigned()));
+    let from_counter = digits.parse::<i32>().map(|number| SequenceNumber::from(number.cast_unsigned()));
     // Accept longer numbers only in the synthetic range. Others have a different meaning, such as a queue priority
     // followed by a sequence number.
     let parse_synthetic = || {
@@ -33,7 +33,7 @@ pub(crate) fn parse(digits: &str) -> Option<SequenceNumber> {
             .ok()
             .filter(|number| (synthetic_number(Zxid(0), 0)..synthetic_number(Zxid(i64::MAX), 0)).contains(number))
     };
-    counted.ok().or_else(parse_synthetic)
+    from_counter.ok().or_else(parse_synthetic)
 }
 
 /// Returns `true` if `number` came from the server's counter before it overflowed.
@@ -65,7 +65,8 @@ pub(crate) fn short_synthetic_number(czxid: Zxid) -> u64 {
     SYNTHETIC_BASE + czxid.0.unsigned_abs()
 }
 
-/// Returns the size of the range `next..number`, or 0 if `number` did not come from the server's counter.
+/// Returns how many sequence numbers were skipped between the expected number `next` and the actual `number`. Returns 0
+/// after the counter has overflowed, because synthetic numbers are not consecutive.
 pub(crate) fn count_between(next: SequenceNumber, number: SequenceNumber) -> u32 {
     if is_from_counter(number) { u32::try_from(number.saturating_sub(next)).unwrap_or(u32::MAX) } else { 0 }
 }
@@ -82,11 +83,9 @@ mod tests {
 
     #[test]
     fn numbers_keep_increasing_past_counter_overflow() {
-        let synthetic_number =
-            [(1, 0), (1, 1), (2, 0)].map(|(zxid, index)| synthetic_number(Zxid(zxid), index).to_string());
+        let synthetic = [(1, 0), (1, 1), (2, 0)].map(|(zxid, index)| synthetic_number(Zxid(zxid), index).to_string());
         let server = ["0000000000", "2147483646", "2147483647", "-2147483648", "-2147483647"];
-        let numbers: Vec<_> =
-            server.into_iter().chain(synthetic_number.iter().map(String::as_str)).map(parse).collect();
+        let numbers: Vec<_> = server.into_iter().chain(synthetic.iter().map(String::as_str)).map(parse).collect();
         assert!(numbers.is_sorted_by(|one, next| one < next), "{numbers:?}");
         let overflowed: Vec<_> = numbers.into_iter().flatten().map(is_overflowed).collect();
         assert_eq!(overflowed, [false, false, true, true, true, false, false, false]);

@@ -18,7 +18,7 @@ pub(crate) fn below(limit: u64) -> u64 {
     bits.checked_rem(limit).unwrap_or(0)
 }
 
-/// A seeded, per-thread replacement for the RNG, for reproducible tests. See [`Replay`](crate::testing::Replay).
+/// A seeded, per-thread replacement for the RNG, for reproducible tests. `SeededRngGuard` enables it.
 #[cfg(feature = "testing")]
 pub(crate) mod replay {
     use std::cell::Cell;

@@ -23,7 +23,7 @@ impl Backoff {
         Backoff { next: RETRY_DELAY }
     }
 
-    /// Returns `true` if `pause` has not completed yet.
+    /// Returns `true` if this backoff has not completed any delay yet, which means that the failure is the first one.
     pub(crate) fn is_initial(&self) -> bool {
         self.next == RETRY_DELAY
     }

@@ -24,7 +24,8 @@ struct ClockSample {
 impl ServerClock {
     /// Returns the server's time in Unix milliseconds, or `None` if there is no recent sample.
     ///
-    /// The estimate is never ahead of the server. It lags by at most the latency of the reply that provided the sample.
+    /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the latency of the reply
+    /// that provided the sample.
     pub(crate) fn now_ms(&self) -> Option<u64> {
         let sample = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
         let age = sample.at.elapsed();
@@ -33,7 +34,7 @@ impl ServerClock {
 
     /// Records a sample from the reply to a write that has just completed. Returns the write's time in Unix
     /// milliseconds.
-    pub(crate) fn set(&self, written: &Stat) -> u64 {
+    pub(crate) fn record_sample(&self, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(ClockSample { unix_ms, at: Instant::now() });
         unix_ms

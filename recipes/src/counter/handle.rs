@@ -4,10 +4,10 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, Zxid};
 
-use super::Layout;
+use super::CounterLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 
@@ -31,9 +31,9 @@ use crate::session::ambient::{self, on_client};
 pub struct Counter {
     client: Option<Client>,
     path: String,
-    layout: Layout,
+    layout: CounterLayout,
     without_receipts: bool,
-    parents: Parents,
+    parents: ParentPolicy,
 }
 
 /// The values of a counter before and after a successful update.
@@ -58,17 +58,17 @@ impl Counter {
         Counter {
             client: None,
             path: path.into(),
-            layout: Layout::default(),
+            layout: CounterLayout::default(),
             without_receipts: false,
-            parents: Parents::default(),
+            parents: ParentPolicy::default(),
         }
     }
 
     on_client!(client);
 
-    /// Sets the encoding of the value. The default is [`Layout::Long`].
+    /// Sets the encoding of the value. The default is [`CounterLayout::Long`].
     #[must_use]
-    pub fn layout(mut self, layout: Layout) -> Self {
+    pub fn layout(mut self, layout: CounterLayout) -> Self {
         self.layout = layout;
         self
     }
@@ -84,9 +84,9 @@ impl Counter {
         self
     }
 
-    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
+    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: Parents) -> Self {
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }

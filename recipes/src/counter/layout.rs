@@ -10,14 +10,14 @@ use crate::common::error::Error;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::counter::{Counter, Layout};
-/// Counter::at("/count").on(&client).layout(Layout::Int).set(258).await?;
+/// use menagerie_recipes::counter::{Counter, CounterLayout};
+/// Counter::at("/count").on(&client).layout(CounterLayout::Int).set(258).await?;
 /// assert_eq!(client.get_data("/count").await?.0, &[0, 0, 1, 2][..]);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum Layout {
+pub enum CounterLayout {
     /// 8 bytes, big-endian. Used by Curator's `DistributedAtomicLong`.
     #[default]
     Long,
@@ -26,12 +26,12 @@ pub enum Layout {
     Int,
 }
 
-impl Layout {
+impl CounterLayout {
     /// Encodes `number`, or returns [`Error::Invalid`] if it does not fit this layout.
     pub(super) fn encode(self, path: &str, number: i64) -> Result<Bytes, Error> {
         match self {
-            Layout::Long => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
-            Layout::Int => match i32::try_from(number) {
+            CounterLayout::Long => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
+            CounterLayout::Int => match i32::try_from(number) {
                 Ok(number) => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
                 Err(_) => Err(overflow_error(path)),
             },
@@ -40,12 +40,12 @@ impl Layout {
 
     pub(super) fn decode(self, path: &str, data: &[u8]) -> Result<i64, Error> {
         let number = match self {
-            Layout::Long => data.try_into().ok().map(i64::from_be_bytes),
-            Layout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
+            CounterLayout::Long => data.try_into().ok().map(i64::from_be_bytes),
+            CounterLayout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
         };
         let detail = match self {
-            Layout::Long => "expected 8 bytes",
-            Layout::Int => "expected 4 bytes",
+            CounterLayout::Long => "expected 8 bytes",
+            CounterLayout::Int => "expected 4 bytes",
         };
         number.ok_or_else(|| Error::Malformed { path: path.to_owned(), detail })
     }
@@ -63,15 +63,15 @@ mod tests {
     #[test]
     fn values_round_trip_and_invalid_data_is_rejected() {
         for number in [0, 1, -1, i64::from(i32::MAX), i64::from(i32::MIN)] {
-            for layout in [Layout::Long, Layout::Int] {
+            for layout in [CounterLayout::Long, CounterLayout::Int] {
                 let bytes = layout.encode("/c", number).unwrap();
                 assert_eq!(layout.decode("/c", &bytes).unwrap(), number);
             }
         }
-        assert_eq!(Layout::Long.decode("/c", &i64::MIN.to_be_bytes()).unwrap(), i64::MIN);
-        assert!(matches!(Layout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_))));
+        assert_eq!(CounterLayout::Long.decode("/c", &i64::MIN.to_be_bytes()).unwrap(), i64::MIN);
+        assert!(matches!(CounterLayout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_))));
         for data in [&b""[..], b"1", &[0; 4], &[0; 9]] {
-            assert!(matches!(Layout::Long.decode("/c", data), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(CounterLayout::Long.decode("/c", data), Err(Error::Malformed { .. })), "{data:?}");
         }
     }
 }

@@ -43,4 +43,4 @@ mod layout;
 
 pub use handle::{Counter, CounterUpdate};
 pub use ids::IdAllocator;
-pub use layout::Layout;
+pub use layout::CounterLayout;

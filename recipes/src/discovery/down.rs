@@ -14,41 +14,41 @@ use tokio::time::Instant;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::discovery::{DownPolicy, Registry, Resolver, ServiceInstance};
-/// let registration = Registry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
-/// let policy = DownPolicy::new(1, Duration::from_secs(60));
-/// let web = Resolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
+/// use menagerie_recipes::discovery::{DownInstancePolicy, ServiceRegistry, ServiceResolver, ServiceInstance};
+/// let registration = ServiceRegistry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
+/// let policy = DownInstancePolicy::new(1, Duration::from_secs(60));
+/// let web = ServiceResolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
 /// web.pick().ok_or("no instance available")?.report_error();
 /// assert!(web.pick().is_none());
 /// # drop(registration);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DownPolicy {
+pub struct DownInstancePolicy {
     errors: u32,
     period: Duration,
 }
 
-impl DownPolicy {
+impl DownInstancePolicy {
     /// Creates a policy that marks an instance down after `errors` errors within `period`.
     ///
     /// If `errors` is 0, instances are never marked down.
     pub fn new(errors: u32, period: Duration) -> Self {
-        DownPolicy { errors, period }
+        DownInstancePolicy { errors, period }
     }
 }
 
-impl Default for DownPolicy {
+impl Default for DownInstancePolicy {
     /// Returns Curator's default policy: two errors within 30 seconds.
     fn default() -> Self {
-        DownPolicy::new(2, Duration::from_secs(30))
+        DownInstancePolicy::new(2, Duration::from_secs(30))
     }
 }
 
 /// Recently reported errors, keyed by instance ID.
 #[derive(Debug, Default)]
-pub(super) struct DownTracker {
-    policy: DownPolicy,
+pub(super) struct DownInstanceTracker {
+    policy: DownInstancePolicy,
     errors: Mutex<BTreeMap<String, ErrorWindow>>,
 }
 
@@ -58,9 +58,9 @@ struct ErrorWindow {
     count: u32,
 }
 
-impl DownTracker {
-    pub(super) fn new(policy: DownPolicy) -> Self {
-        DownTracker { policy, errors: Mutex::default() }
+impl DownInstanceTracker {
+    pub(super) fn new(policy: DownInstancePolicy) -> Self {
+        DownInstanceTracker { policy, errors: Mutex::default() }
     }
 
     pub(super) fn report(&self, id: &str, now: Instant) {
@@ -92,7 +92,7 @@ mod tests {
     fn instance_is_down_from_second_error_until_window_ends() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let down = DownTracker::new(DownPolicy::default());
+        let down = DownInstanceTracker::new(DownInstancePolicy::default());
         down.report("a", at(0));
         assert!(!down.is_down("a", at(0)));
         down.report("a", at(29));
@@ -100,7 +100,7 @@ mod tests {
         assert!(!down.is_down("a", at(30)), "the window starts at the first error");
         down.report("a", at(30));
         assert!(!down.is_down("a", at(30)), "errors from an expired window do not count");
-        let never = DownTracker::new(DownPolicy::new(0, Duration::MAX));
+        let never = DownInstanceTracker::new(DownInstancePolicy::new(0, Duration::MAX));
         never.report("a", at(0));
         assert!(!never.is_down("a", at(0)));
     }

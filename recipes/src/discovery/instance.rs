@@ -43,7 +43,7 @@ pub struct ServiceInstance<T> {
     /// The template for the instance's URI.
     pub uri_spec: Option<UriSpec>,
     /// Whether resolvers may pick this instance.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    #[serde(default = "default_enabled", skip_serializing_if = "is_enabled")]
     pub enabled: bool,
 }
 
@@ -51,9 +51,9 @@ pub struct ServiceInstance<T> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::discovery::{Registry, ServiceInstance, ServiceType};
+/// use menagerie_recipes::discovery::{ServiceRegistry, ServiceInstance, ServiceType};
 /// let instance = ServiceInstance::<()>::new("db").id("db-1").service_type(ServiceType::Permanent);
-/// let registration = Registry::at("/services").on(&client).register(instance).await?;
+/// let registration = ServiceRegistry::at("/services").on(&client).register(instance).await?;
 /// assert_eq!(client.exists("/services/db/db-1").await?.ok_or("not registered")?.ephemeral_owner, 0);
 /// # drop(registration);
 /// # Ok(()) });
@@ -67,7 +67,8 @@ pub enum ServiceType {
     Dynamic,
     /// Curator's type for manually registered instances. This crate can resolve such instances but not register them.
     Static,
-    /// A persistent znode, which outlives the process and stays until it is unregistered.
+    /// A persistent znode, which survives the end of the session and a crash of the process. Unregistering or dropping
+    /// the registration deletes it.
     Permanent,
     /// Curator's type for ephemeral sequential znodes. This crate can resolve such instances but not register them.
     DynamicSequential,
@@ -140,12 +141,12 @@ impl<T> ServiceInstance<T> {
     }
 }
 
-fn yes() -> bool {
+fn default_enabled() -> bool {
     true
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
-fn is_yes(enabled: &bool) -> bool {
+fn is_enabled(enabled: &bool) -> bool {
     *enabled
 }
 
@@ -186,7 +187,11 @@ mod tests {
     use super::*;
 
     /// A serialized instance in the form shown by Curator's documentation and tests.
-    const CURATOR_JSON: &str = r#"{"name":"test","id":"instance-1","address":"10.20.30.40","port":1234,"sslPort":null,"payload":"a","registrationTimeUTC":1325129459728,"serviceType":"DYNAMIC","uriSpec":{"parts":[{"value":"scheme","variable":true},{"value":"://","variable":false}]}}"#;
+    const CURATOR_JSON: &str = concat!(
+        r#"{"name":"test","id":"instance-1","address":"10.20.30.40","port":1234,"sslPort":null,"#,
+        r#""payload":"a","registrationTimeUTC":1325129459728,"serviceType":"DYNAMIC","#,
+        r#""uriSpec":{"parts":[{"value":"scheme","variable":true},{"value":"://","variable":false}]}}"#,
+    );
 
     #[test]
     fn json_matches_curator_byte_for_byte() {
@@ -194,17 +199,17 @@ mod tests {
         assert_eq!((instance.id.as_str(), instance.port, instance.ssl_port), ("instance-1", Some(1234), None));
         assert!(instance.enabled);
         assert_eq!(serde_json::to_string(&instance).unwrap(), CURATOR_JSON);
-        let off = ServiceInstance { enabled: false, service_type: ServiceType::DynamicSequential, ..instance };
-        let text = serde_json::to_string(&off).unwrap();
+        let disabled = ServiceInstance { enabled: false, service_type: ServiceType::DynamicSequential, ..instance };
+        let text = serde_json::to_string(&disabled).unwrap();
         assert!(
             text.ends_with(r#""enabled":false}"#) && text.contains(r#""serviceType":"DYNAMIC_SEQUENTIAL""#),
             "{text}"
         );
-        assert_eq!(serde_json::from_str::<ServiceInstance<String>>(&text).unwrap(), off);
+        assert_eq!(serde_json::from_str::<ServiceInstance<String>>(&text).unwrap(), disabled);
     }
 
     #[derive(Debug, PartialEq, Deserialize)]
-    struct Payload {
+    struct TestPayload {
         weight: u32,
     }
 
@@ -212,8 +217,8 @@ mod tests {
     fn unknown_and_missing_json_fields_are_tolerated() {
         let text =
             r#"{"name":"a","id":"1","payload":{"@class":"com.example.P","weight":2},"registrationTimeUTC":0,"new":[]}"#;
-        let instance: ServiceInstance<Payload> = serde_json::from_str(text).unwrap();
-        assert_eq!((instance.payload, instance.service_type), (Some(Payload { weight: 2 }), ServiceType::Dynamic));
+        let instance: ServiceInstance<TestPayload> = serde_json::from_str(text).unwrap();
+        assert_eq!((instance.payload, instance.service_type), (Some(TestPayload { weight: 2 }), ServiceType::Dynamic));
     }
 
     #[test]

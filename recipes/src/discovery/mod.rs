@@ -1,13 +1,13 @@
 //! Service discovery: instances register their addresses, and clients pick one of the live instances.
 //!
 //! ```
-//! use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
+//! use menagerie_recipes::discovery::{ServiceRegistry, ServiceResolver, ServiceInstance};
 //! # menagerie_recipes::testing::doc_example(async |_| {
-//! let registry = Registry::<u32>::at("/services");
+//! let registry = ServiceRegistry::<u32>::at("/services");
 //! let instance = ServiceInstance::new("web").address("10.0.0.7").port(8080).payload(3);
 //! let registration = registry.register(instance).await?;
 //!
-//! let web = Resolver::<u32>::at("/services", "web").await?;
+//! let web = ServiceResolver::<u32>::at("/services", "web").await?;
 //! let picked = web.pick().ok_or("no instance available")?;
 //! assert_eq!((picked.address.as_deref(), picked.port), (Some("10.0.0.7"), Some(8080)));
 //! registration.unregister().await?;
@@ -16,16 +16,17 @@
 //!
 //! # Guarantees
 //!
-//! An instance is registered exactly once for as long as its [`Registration`] is alive, including across reconnects.
-//! Within a session, the znode is updated in place and never recreated, so other clients do not see the instance
-//! disappear and reappear. A [`Resolver`] caches all instances of a service and tracks every change.
+//! An instance is registered exactly once for as long as its [`RegistrationGuard`] is alive, including across
+//! reconnects. Within a session, the znode is updated in place and never recreated, so other clients do not see the
+//! instance disappear and reappear. A [`ServiceResolver`] caches all instances of a service and tracks every change.
 //!
 //! # Failure handling
 //!
 //! - If a process dies, its instances are removed when its session expires.
 //! - If the session expires while the process is running, the instance is registered again in a new session.
 //! - While disconnected, a resolver keeps picking from its cached instances, because a possibly stale instance is more
-//!   useful than none. Report instances that fail, and the resolver excludes them for a while (see [`DownPolicy`]).
+//!   useful than none. Report instances that fail, and the resolver excludes them for a while (see
+//!   [`DownInstancePolicy`]).
 //!
 //! # Fencing
 //!
@@ -52,9 +53,9 @@ mod resolver;
 mod strategy;
 mod uri_spec;
 
-pub use down::DownPolicy;
+pub use down::DownInstancePolicy;
 pub use instance::{ServiceInstance, ServiceType};
-pub use registry::{Registration, Registry};
-pub use resolver::{PickedInstance, Resolver, ResolverBuilder};
-pub use strategy::{Random, RoundRobin, Sticky, Strategy, Weighted};
+pub use registry::{RegistrationGuard, ServiceRegistry};
+pub use resolver::{PickedInstance, ResolverBuilder, ServiceResolver};
+pub use strategy::{InstancePicker, RandomPicker, RoundRobinPicker, StickyPicker, WeightedPicker};
 pub use uri_spec::{UriPart, UriSpec};

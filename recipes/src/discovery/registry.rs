@@ -16,19 +16,19 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 
 /// A handle for registering service instances whose payload has type `T`.
 ///
 /// See the [module documentation](super) for its guarantees.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](Registry::on) sets another one.
+/// Uses the [ambient client](crate::ambient) unless [`on`](ServiceRegistry::on) sets another one.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::discovery::{Registry, ServiceInstance};
-/// let registry = Registry::<()>::at("/services").on(&client);
+/// use menagerie_recipes::discovery::{ServiceRegistry, ServiceInstance};
+/// let registry = ServiceRegistry::<()>::at("/services").on(&client);
 /// let web = registry.register(ServiceInstance::new("web").id("host-7").port(80)).await?;
 /// let mail = registry.register(ServiceInstance::new("mail").id("host-7").port(25)).await?;
 /// assert_eq!((web.path(), mail.path()), ("/services/web/host-7", "/services/mail/host-7"));
@@ -36,17 +36,17 @@ use crate::session::ambient::{self, on_client};
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct Registry<T> {
+pub struct ServiceRegistry<T> {
     client: Option<Client>,
     base: String,
     on_conflict: OnConflict,
     _instances: std::marker::PhantomData<fn() -> T>,
 }
 
-impl<T: Serialize + DeserializeOwned> Registry<T> {
+impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
     /// Creates a handle for the registry under the znode `base`.
     pub fn at(base: impl Into<String>) -> Self {
-        Registry {
+        ServiceRegistry {
             client: None,
             base: base.into(),
             on_conflict: OnConflict::Replace,
@@ -68,8 +68,8 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
 
     /// Registers an instance and waits until its znode exists.
     ///
-    /// The instance stays registered until the [`Registration`] is dropped. Reconnects do not affect it, and its znode
-    /// is recreated after a session expiry or if another client deletes it.
+    /// The instance stays registered until the [`RegistrationGuard`] is dropped. Reconnects do not affect it, and its
+    /// znode is recreated after a session expiry or if another client deletes it.
     ///
     /// # Cancel safety
     /// Dropping the future unregisters the instance.
@@ -78,8 +78,8 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::discovery::{Registry, ServiceInstance};
-    /// let registry = Registry::<String>::at("/services").on(&client);
+    /// use menagerie_recipes::discovery::{ServiceRegistry, ServiceInstance};
+    /// let registry = ServiceRegistry::<String>::at("/services").on(&client);
     /// let registration = registry.register(ServiceInstance::new("web").id("web-1")).await?;
     /// registration.update(|instance| instance.payload = Some("warm".to_owned())).await?;
     /// let (bytes, _) = client.get_data("/services/web/web-1").await?;
@@ -94,7 +94,7 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
     /// - [`Error::Payload`] if the instance cannot be serialized.
     /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
     /// - [`Error::Client`] if the server rejects the request, for example with `NOAUTH`.
-    pub async fn register(&self, instance: ServiceInstance<T>) -> Result<Registration<T>, Error> {
+    pub async fn register(&self, instance: ServiceInstance<T>) -> Result<RegistrationGuard<T>, Error> {
         check_name(&instance.name)?;
         check_name(&instance.id)?;
         let mode = match instance.service_type {
@@ -111,13 +111,13 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
             mode,
             ttl: None,
             data,
-            parents: Parents::default(),
+            parents: ParentPolicy::default(),
             on_conflict: self.on_conflict,
         };
         let span = debug_span!("discovery.register", path = spec.path);
         let mut node = NodeKeeper::start(spec);
-        node.established().instrument(span).await?;
-        Ok(Registration { node, instance: Mutex::new(instance) })
+        node.wait_until_created().instrument(span).await?;
+        Ok(RegistrationGuard { node, instance: Mutex::new(instance) })
     }
 }
 
@@ -127,22 +127,22 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
-/// let registration = Registry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
+/// use menagerie_recipes::discovery::{ServiceRegistry, ServiceResolver, ServiceInstance};
+/// let registration = ServiceRegistry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
 /// registration.set_enabled(false).await?; // drain: no new clients, but existing ones can finish
-/// let web = Resolver::<()>::at("/services", "web").on(&client).await?;
+/// let web = ServiceResolver::<()>::at("/services", "web").on(&client).await?;
 /// assert!(web.pick().is_none());
 /// registration.unregister().await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the registration unregisters the instance"]
-pub struct Registration<T> {
+pub struct RegistrationGuard<T> {
     node: NodeKeeper,
     instance: Mutex<ServiceInstance<T>>,
 }
 
-impl<T: Serialize + DeserializeOwned + Clone> Registration<T> {
+impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// Returns a copy of the instance record, including updates that are still being written.
     pub fn instance(&self) -> ServiceInstance<T> {
         self.instance.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -190,7 +190,7 @@ impl<T: Serialize + DeserializeOwned + Clone> Registration<T> {
     /// Disable an instance before shutdown to drain its work.
     ///
     /// # Errors
-    /// Same as [`Registration::update`].
+    /// Same as [`RegistrationGuard::update`].
     pub async fn set_enabled(&self, enabled: bool) -> Result<(), Error> {
         self.update(|instance| instance.enabled = enabled).await
     }

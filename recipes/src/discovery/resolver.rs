@@ -11,13 +11,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::down::DownTracker;
-use super::{DownPolicy, RoundRobin, ServiceInstance, Strategy};
+use super::down::DownInstanceTracker;
+use super::{DownInstancePolicy, InstancePicker, RoundRobinPicker, ServiceInstance};
 use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{Events, MirrorScope, Node, TreeMirror};
+use crate::watch::mirror::{CacheEventStream, CachedNode, MirrorScope, TreeMirror};
 
 /// A live view of one service's instances, from which clients pick an instance to call.
 ///
@@ -27,36 +27,36 @@ use crate::watch::mirror::{Events, MirrorScope, Node, TreeMirror};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # use menagerie_recipes::discovery::{Registry, ServiceInstance};
-/// # let registry = Registry::<()>::at("/services").on(&client);
+/// # use menagerie_recipes::discovery::{ServiceRegistry, ServiceInstance};
+/// # let registry = ServiceRegistry::<()>::at("/services").on(&client);
 /// # let one = registry.register(ServiceInstance::new("web").id("host-1")).await?;
 /// # let two = registry.register(ServiceInstance::new("web").id("host-2")).await?;
-/// use menagerie_recipes::discovery::Resolver;
-/// let web = Resolver::<()>::at("/services", "web").on(&client).await?;
+/// use menagerie_recipes::discovery::ServiceResolver;
+/// let web = ServiceResolver::<()>::at("/services", "web").on(&client).await?;
 /// assert_eq!(web.instances().len(), 2);
 /// let (first, second) = (web.pick().ok_or("no instance")?, web.pick().ok_or("no instance")?);
 /// assert_ne!(first.id, second.id); // round robin by default
 /// # Ok(()) });
 /// ```
-pub struct Resolver<T> {
+pub struct ServiceResolver<T> {
     mirror: TreeMirror<ServiceInstance<T>>,
-    strategy: Box<dyn Strategy<T>>,
-    filters: Vec<Filter<T>>,
-    down: Arc<DownTracker>,
+    strategy: Box<dyn InstancePicker<T>>,
+    filters: Vec<InstanceFilter<T>>,
+    down: Arc<DownInstanceTracker>,
 }
 
-type Filter<T> = Box<dyn Fn(&ServiceInstance<T>) -> bool + Send + Sync>;
+type InstanceFilter<T> = Box<dyn Fn(&ServiceInstance<T>) -> bool + Send + Sync>;
 
-impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Resolver<T> {
+impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolver<T> {
     /// Creates a builder for a resolver of `service` in the registry under the znode `base`.
     pub fn at(base: impl Into<String>, service: impl Into<String>) -> ResolverBuilder<T> {
         ResolverBuilder {
             client: None,
             base: base.into(),
             service: service.into(),
-            strategy: Box::new(RoundRobin::default()),
+            strategy: Box::new(RoundRobinPicker::default()),
             filters: Vec::new(),
-            policy: DownPolicy::default(),
+            policy: DownInstancePolicy::default(),
         }
     }
 
@@ -86,11 +86,11 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Resolver<T> {
     /// Returns a stream that yields the registered instances and then all later changes.
     ///
     /// The stream includes instances that cannot be picked. An instance whose JSON cannot be decoded yields an error.
-    pub fn events(&self) -> Events<ServiceInstance<T>> {
+    pub fn events(&self) -> CacheEventStream<ServiceInstance<T>> {
         self.mirror.events()
     }
 
-    fn usable(&self) -> Vec<Arc<Node<ServiceInstance<T>>>> {
+    fn usable(&self) -> Vec<Arc<CachedNode<ServiceInstance<T>>>> {
         let (snapshot, now) = (self.mirror.snapshot(), Instant::now());
         let is_usable = |instance: &ServiceInstance<T>| {
             instance.enabled
@@ -101,9 +101,9 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Resolver<T> {
     }
 }
 
-impl<T> fmt::Debug for Resolver<T> {
+impl<T> fmt::Debug for ServiceResolver<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Resolver").field("instances", &self.mirror).finish_non_exhaustive()
+        f.debug_struct("ServiceResolver").field("instances", &self.mirror).finish_non_exhaustive()
     }
 }
 
@@ -111,12 +111,12 @@ impl<T> fmt::Debug for Resolver<T> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # use menagerie_recipes::discovery::{DownPolicy, Registry, Resolver, ServiceInstance};
-/// # let registry = Registry::<()>::at("/services").on(&client);
+/// # use menagerie_recipes::discovery::{DownInstancePolicy, ServiceRegistry, ServiceResolver, ServiceInstance};
+/// # let registry = ServiceRegistry::<()>::at("/services").on(&client);
 /// # let one = registry.register(ServiceInstance::new("web").address("10.0.0.1")).await?;
 /// # let two = registry.register(ServiceInstance::new("web").address("10.0.0.2")).await?;
-/// # let policy = DownPolicy::new(1, std::time::Duration::from_secs(3600));
-/// # let web = Resolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
+/// # let policy = DownInstancePolicy::new(1, std::time::Duration::from_secs(3600));
+/// # let web = ServiceResolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
 /// # let call = |_address: &str| Err::<(), _>("timed out");
 /// let picked = web.pick().ok_or("no instance available")?;
 /// if call(picked.address.as_deref().ok_or("no address")?).is_err() {
@@ -126,14 +126,14 @@ impl<T> fmt::Debug for Resolver<T> {
 /// # Ok(()) });
 /// ```
 pub struct PickedInstance<T> {
-    node: Arc<Node<ServiceInstance<T>>>,
-    down: Arc<DownTracker>,
+    node: Arc<CachedNode<ServiceInstance<T>>>,
+    down: Arc<DownInstanceTracker>,
 }
 
 impl<T> PickedInstance<T> {
     /// Reports that a call to this instance failed.
     ///
-    /// After enough errors, the resolver temporarily stops picking the instance. See [`DownPolicy`].
+    /// After enough errors, the resolver temporarily stops picking the instance. See [`DownInstancePolicy`].
     pub fn report_error(&self) {
         self.down.report(&self.id, Instant::now());
     }
@@ -153,17 +153,17 @@ impl<T: fmt::Debug> fmt::Debug for PickedInstance<T> {
     }
 }
 
-/// A builder for a [`Resolver`]. Await it to open the resolver.
+/// A builder for a [`ServiceResolver`]. Await it to open the resolver.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::discovery::{Random, Registry, Resolver, ServiceInstance, Sticky};
-/// let registry = Registry::<String>::at("/services").on(&client);
+/// use menagerie_recipes::discovery::{RandomPicker, ServiceRegistry, ServiceResolver, ServiceInstance, StickyPicker};
+/// let registry = ServiceRegistry::<String>::at("/services").on(&client);
 /// let near = registry.register(ServiceInstance::new("web").payload("rack 1".to_owned())).await?;
 /// let far = registry.register(ServiceInstance::new("web").payload("rack 9".to_owned())).await?;
-/// let web = Resolver::<String>::at("/services", "web").on(&client)
+/// let web = ServiceResolver::<String>::at("/services", "web").on(&client)
 ///     .filter(|instance| instance.payload.as_deref() == Some("rack 1"))
-///     .strategy(Sticky::new(Random))
+///     .strategy(StickyPicker::new(RandomPicker))
 ///     .await?;
 /// assert_eq!(web.pick().ok_or("no instance available")?.id, near.instance().id);
 /// # drop(far);
@@ -174,16 +174,16 @@ pub struct ResolverBuilder<T> {
     client: Option<Client>,
     base: String,
     service: String,
-    strategy: Box<dyn Strategy<T>>,
-    filters: Vec<Filter<T>>,
-    policy: DownPolicy,
+    strategy: Box<dyn InstancePicker<T>>,
+    filters: Vec<InstanceFilter<T>>,
+    policy: DownInstancePolicy,
 }
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T> {
     on_client!(client);
 
-    /// Sets the strategy for picking an instance. The default is [`RoundRobin`].
-    pub fn strategy(mut self, strategy: impl Strategy<T> + 'static) -> Self {
+    /// Sets the strategy for picking an instance. The default is [`RoundRobinPicker`].
+    pub fn strategy(mut self, strategy: impl InstancePicker<T> + 'static) -> Self {
         self.strategy = Box::new(strategy);
         self
     }
@@ -195,25 +195,25 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
     }
 
     /// Sets when an instance is marked down. The default is after two errors within 30 seconds.
-    pub fn down_policy(mut self, policy: DownPolicy) -> Self {
+    pub fn down_policy(mut self, policy: DownInstancePolicy) -> Self {
         self.policy = policy;
         self
     }
 
-    async fn open(self) -> Result<Resolver<T>, Error> {
+    async fn open(self) -> Result<ServiceResolver<T>, Error> {
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
         let client = ambient::resolve(self.client, &root).await?;
         let scope = MirrorScope::new(&root, 1, None).without_root();
         let mirror = TreeMirror::start(&client, scope, Arc::new(|bytes| Json.decode(bytes)));
         mirror.ready().await?;
-        let down = Arc::new(DownTracker::new(self.policy));
-        Ok(Resolver { mirror, strategy: self.strategy, filters: self.filters, down })
+        let down = Arc::new(DownInstanceTracker::new(self.policy));
+        Ok(ServiceResolver { mirror, strategy: self.strategy, filters: self.filters, down })
     }
 }
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for ResolverBuilder<T> {
-    type Output = Result<Resolver<T>, Error>;
+    type Output = Result<ServiceResolver<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Opens the resolver and waits until it has loaded all instances.

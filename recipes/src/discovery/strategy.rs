@@ -12,12 +12,12 @@ use crate::common::random;
 /// Implement this trait to choose by load, by rack, or by a property of the current request.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{ServiceInstance, Strategy};
+/// use menagerie_recipes::discovery::{ServiceInstance, InstancePicker};
 ///
 /// /// Picks the most recently registered instance.
 /// struct Newest;
 ///
-/// impl<T> Strategy<T> for Newest {
+/// impl<T> InstancePicker<T> for Newest {
 ///     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
 ///         (0..candidates.len()).max_by_key(|index| candidates[*index].registration_time_utc)
 ///     }
@@ -27,7 +27,7 @@ use crate::common::random;
 /// old.registration_time_utc -= 1000;
 /// assert_eq!(Newest.pick(&[&new, &old]), Some(0));
 /// ```
-pub trait Strategy<T>: Send + Sync {
+pub trait InstancePicker<T>: Send + Sync {
     /// Returns the index of the chosen instance in `candidates`, or `None` to choose none.
     ///
     /// `candidates` is never empty and is sorted by instance ID.
@@ -37,39 +37,39 @@ pub trait Strategy<T>: Send + Sync {
 /// A strategy that picks each instance in turn. This is the default.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{RoundRobin, ServiceInstance, Strategy};
+/// use menagerie_recipes::discovery::{RoundRobinPicker, ServiceInstance, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
-/// let strategy = RoundRobin::default();
+/// let strategy = RoundRobinPicker::default();
 /// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
 /// assert_eq!(picks, [Some(0), Some(1), Some(0)]);
 /// ```
 #[derive(Debug, Default)]
-pub struct RoundRobin {
+pub struct RoundRobinPicker {
     next: AtomicUsize,
 }
 
 /// A strategy that picks an instance uniformly at random.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{Random, ServiceInstance, Strategy};
+/// use menagerie_recipes::discovery::{RandomPicker, ServiceInstance, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
-/// assert!(Random.pick(&[&first, &second]).is_some_and(|index| index < 2));
+/// assert!(RandomPicker.pick(&[&first, &second]).is_some_and(|index| index < 2));
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Random;
+pub struct RandomPicker;
 
 /// A strategy that picks an instance at random, in proportion to its weight.
 ///
 /// An instance with weight 0 is never picked.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{ServiceInstance, Strategy, Weighted};
-/// let strategy = Weighted::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
+/// use menagerie_recipes::discovery::{ServiceInstance, InstancePicker, WeightedPicker};
+/// let strategy = WeightedPicker::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
 /// let (drained, active) = (ServiceInstance::new("web").payload(0), ServiceInstance::new("web").payload(7));
 /// assert_eq!(strategy.pick(&[&drained, &active]), Some(1));
 /// assert_eq!(strategy.pick(&[&drained]), None);
 /// ```
-pub struct Weighted<W> {
+pub struct WeightedPicker<W> {
     weight: W,
 }
 
@@ -78,45 +78,45 @@ pub struct Weighted<W> {
 /// When the instance becomes unavailable, an inner strategy picks its replacement.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{RoundRobin, ServiceInstance, Sticky, Strategy};
+/// use menagerie_recipes::discovery::{RoundRobinPicker, ServiceInstance, StickyPicker, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
-/// let strategy = Sticky::new(RoundRobin::default());
+/// let strategy = StickyPicker::new(RoundRobinPicker::default());
 /// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
 /// assert_eq!(picks, [Some(0); 3]);
 /// ```
 #[derive(Debug, Default)]
-pub struct Sticky<S> {
+pub struct StickyPicker<S> {
     next: S,
     id: Mutex<Option<String>>,
 }
 
-impl<W> Weighted<W> {
+impl<W> WeightedPicker<W> {
     /// Creates a strategy that calls `weight` to get the weight of each instance.
     pub fn new(weight: W) -> Self {
-        Weighted { weight }
+        WeightedPicker { weight }
     }
 }
 
-impl<S> Sticky<S> {
+impl<S> StickyPicker<S> {
     /// Creates a strategy that sticks to the instance picked by `next`.
     pub fn new(next: S) -> Self {
-        Sticky { next, id: Mutex::default() }
+        StickyPicker { next, id: Mutex::default() }
     }
 }
 
-impl<T> Strategy<T> for RoundRobin {
+impl<T> InstancePicker<T> for RoundRobinPicker {
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
         self.next.fetch_add(1, Ordering::Relaxed).checked_rem(candidates.len())
     }
 }
 
-impl<T> Strategy<T> for Random {
+impl<T> InstancePicker<T> for RandomPicker {
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
         Some(random::below(candidates.len() as u64) as usize)
     }
 }
 
-impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> Strategy<T> for Weighted<W> {
+impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> InstancePicker<T> for WeightedPicker<W> {
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
         let weights: Vec<u64> = candidates.iter().map(|candidate| (self.weight)(candidate).into()).collect();
         let mut at = random::below(weights.iter().sum());
@@ -128,7 +128,7 @@ impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> Strategy<T> for Weighte
     }
 }
 
-impl<T, S: Strategy<T>> Strategy<T> for Sticky<S> {
+impl<T, S: InstancePicker<T>> InstancePicker<T> for StickyPicker<S> {
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
         // Poisoning is ignored: only the inner strategy can panic under this lock, and that leaves the ID valid.
         let mut id = self.id.lock().unwrap_or_else(PoisonError::into_inner);
@@ -139,9 +139,9 @@ impl<T, S: Strategy<T>> Strategy<T> for Sticky<S> {
     }
 }
 
-impl<W> fmt::Debug for Weighted<W> {
+impl<W> fmt::Debug for WeightedPicker<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Weighted").finish_non_exhaustive()
+        f.debug_struct("WeightedPicker").finish_non_exhaustive()
     }
 }
 
@@ -154,7 +154,11 @@ mod tests {
         weights.iter().enumerate().map(instance).collect()
     }
 
-    fn picks(strategy: &impl Strategy<u32>, candidates: &[ServiceInstance<u32>], times: usize) -> Vec<Option<usize>> {
+    fn picks(
+        strategy: &impl InstancePicker<u32>,
+        candidates: &[ServiceInstance<u32>],
+        times: usize,
+    ) -> Vec<Option<usize>> {
         let candidates: Vec<_> = candidates.iter().collect();
         (0..times).map(|_| strategy.pick(&candidates)).collect()
     }
@@ -162,14 +166,14 @@ mod tests {
     #[test]
     fn round_robin_cycles_and_random_reaches_every_instance() {
         let three = instances(&[1, 1, 1]);
-        assert_eq!(picks(&RoundRobin::default(), &three, 4), [Some(0), Some(1), Some(2), Some(0)]);
-        let drawn = picks(&Random, &three, 300);
+        assert_eq!(picks(&RoundRobinPicker::default(), &three, 4), [Some(0), Some(1), Some(2), Some(0)]);
+        let drawn = picks(&RandomPicker, &three, 300);
         assert!((0..3).all(|number| drawn.contains(&Some(number))) && drawn.iter().all(Option::is_some));
     }
 
     #[test]
     fn weighted_picks_in_proportion_to_weight() {
-        let strategy = Weighted::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
+        let strategy = WeightedPicker::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
         let drawn = picks(&strategy, &instances(&[0, 1, 9]), 2000);
         let count = |number| drawn.iter().filter(|pick| **pick == Some(number)).count();
         // The bounds are ten standard deviations from the expected count.
@@ -179,7 +183,7 @@ mod tests {
 
     #[test]
     fn sticky_keeps_its_instance_until_it_is_removed() {
-        let sticky = Sticky::new(RoundRobin::default());
+        let sticky = StickyPicker::new(RoundRobinPicker::default());
         let mut three = instances(&[1, 1, 1]);
         assert_eq!(picks(&sticky, &three, 3), [Some(0); 3]);
         three.remove(0);

@@ -13,10 +13,10 @@ use super::state::{DoubleBarrierState, created_before, ready_path};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
-use crate::guard::held::{Held, HoldOptions};
+use crate::guard::held::{HeldResource, HoldOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::parents::{self, Parents, parents_and_timeout};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
 
@@ -51,7 +51,7 @@ impl DoubleBarrier {
     /// Enters the barrier at `path` once at least `n` members, including this one, have arrived.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn enter(path: impl Into<String>, n: usize) -> EnterDoubleBarrier {
+    pub fn enter(path: impl Into<String>, n: usize) -> DoubleBarrierBuilder {
         DoubleBarrier::at(path).enter(n)
     }
 
@@ -66,8 +66,8 @@ impl DoubleBarrier {
     /// assert!(result.is_err_and(|error| error.is_timeout()));
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundDoubleBarrier {
-        BoundDoubleBarrier { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> DoubleBarrierHandle {
+        DoubleBarrierHandle { client: None, path: path.into() }
     }
 }
 
@@ -85,19 +85,19 @@ impl DoubleBarrier {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundDoubleBarrier {
+pub struct DoubleBarrierHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundDoubleBarrier {
+impl DoubleBarrierHandle {
     on_client!(client);
 
     /// Enters the barrier once at least `n` members, including this one, have arrived.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn enter(&self, n: usize) -> EnterDoubleBarrier {
-        EnterDoubleBarrier::new(self.client.clone(), self.path.clone(), n)
+    pub fn enter(&self, n: usize) -> DoubleBarrierBuilder {
+        DoubleBarrierBuilder::new(self.client.clone(), self.path.clone(), n)
     }
 }
 
@@ -106,8 +106,8 @@ impl BoundDoubleBarrier {
 /// ```
 /// # use menagerie_core::wire::CreateMode;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{DoubleBarrier, Parents};
-/// let enter = DoubleBarrier::enter("/step-1", 1).on(&client).parents(Parents::Require);
+/// use menagerie_recipes::{DoubleBarrier, ParentPolicy};
+/// let enter = DoubleBarrier::enter("/step-1", 1).on(&client).parents(ParentPolicy::Require);
 /// assert!(enter.clone().await.is_err(), "/step-1 does not exist yet");
 /// client.create("/step-1", "", CreateMode::Persistent).await?;
 /// let guard = enter.await?;
@@ -116,16 +116,16 @@ impl BoundDoubleBarrier {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the barrier is not entered until this is awaited"]
-pub struct EnterDoubleBarrier {
+pub struct DoubleBarrierBuilder {
     client: Option<Client>,
     path: String,
     size: usize,
-    parents: Parents,
+    parents: ParentPolicy,
     timeout: Option<Duration>,
 }
 
 /// A member that has created its znode and is waiting for the barrier to open.
-struct WaitingMember {
+struct WaitingBarrierMember {
     client: Client,
     directory: String,
     size: usize,
@@ -133,9 +133,9 @@ struct WaitingMember {
     node_loss: NodeLossFuture,
 }
 
-impl EnterDoubleBarrier {
+impl DoubleBarrierBuilder {
     fn new(client: Option<Client>, path: String, size: usize) -> Self {
-        EnterDoubleBarrier { client, path, size, parents: Parents::default(), timeout: None }
+        DoubleBarrierBuilder { client, path, size, parents: ParentPolicy::default(), timeout: None }
     }
 
     on_client!(client);
@@ -150,25 +150,34 @@ impl EnterDoubleBarrier {
             )));
         }
         let client = ambient::resolve(self.client, &self.path).await?;
-        let EnterDoubleBarrier { path: directory, size, parents, .. } = self;
+        let DoubleBarrierBuilder { path: directory, size, parents, .. } = self;
         let member_path = path::join(&directory, &random::guid().to_string());
         // `ready` is persistent, so the last member to leave must delete it too.
         let target = CleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
-        let cleanup = Cleanup::arm_for(&client, CreateMode::Persistent, target);
+        let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
         let node = join(&client, &directory, member_path, parents).await?;
         let node_loss = watch_node(&client, &node);
-        let mut waiting = WaitingMember { client, directory, size, node, node_loss };
+        let mut waiting = WaitingBarrierMember { client, directory, size, node, node_loss };
         let opened = waiting.wait().await?;
-        let WaitingMember { client, directory, node, node_loss, .. } = waiting;
+        let WaitingBarrierMember { client, directory, node, node_loss, .. } = waiting;
         // A disconnected member counts as inside until its session expires.
         let hold_options = HoldOptions::until_expiry("double_barrier");
-        Ok(DoubleBarrierGuard::new(Held::new(client, node, node_loss, cleanup, hold_options), directory, opened))
+        Ok(DoubleBarrierGuard::new(
+            HeldResource::new(client, node, node_loss, cleanup, hold_options),
+            directory,
+            opened,
+        ))
     }
 }
 
 /// Creates the member's ephemeral znode. The name is unique, so an existing znode must come from an earlier attempt
 /// whose reply was lost.
-async fn join(client: &Client, directory: &str, member_path: String, parents: Parents) -> Result<OwnedNode, Error> {
+async fn join(
+    client: &Client,
+    directory: &str,
+    member_path: String,
+    parents: ParentPolicy,
+) -> Result<OwnedNode, Error> {
     loop {
         let error = match client.create(&member_path, "", CreateMode::Ephemeral).await {
             Ok(created) => return Ok(OwnedNode { path: member_path, czxid: created.stat.czxid }),
@@ -185,21 +194,21 @@ async fn join(client: &Client, directory: &str, member_path: String, parents: Pa
     }
 }
 
-impl WaitingMember {
+impl WaitingBarrierMember {
     /// Waits until this member is admitted. Returns the zxid at which the barrier opened.
     async fn wait(&mut self) -> Result<Zxid, Error> {
         let ready = ready_path(&self.directory);
         loop {
-            let node_loss = || Error::lost(&self.node.path, LossReason::NodeDeleted);
-            let (stat, watches) = self.watch(&ready).await?.ok_or_else(node_loss)?;
-            let state = DoubleBarrierState::read(&self.client, &self.directory).await?.ok_or_else(node_loss)?;
+            let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+            let (stat, watches) = self.watch(&ready).await?.ok_or_else(deleted_error)?;
+            let state = DoubleBarrierState::read(&self.client, &self.directory).await?.ok_or_else(deleted_error)?;
             if let Some(opened) = self.admitted_at(&state, stat.as_ref()) {
                 return Ok(opened);
             }
             if let Some(stat) = stat {
                 self.wait_for_previous_generation(&state, stat.czxid, watches).await?;
-            } else if let Some(enough) = self.select_members(&state).await? {
-                state.open(&self.client, &self.directory, &enough).await?;
+            } else if let Some(required) = self.select_members(&state).await? {
+                state.open(&self.client, &self.directory, &required).await?;
             } else {
                 debug!(path = self.node.path, arrived = state.members.len(), size = self.size, "waiting for members");
                 self.wait_for(watches).await?;
@@ -277,7 +286,7 @@ impl WaitingMember {
     }
 }
 
-impl IntoFuture for EnterDoubleBarrier {
+impl IntoFuture for DoubleBarrierBuilder {
     type Output = Result<DoubleBarrierGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

@@ -9,15 +9,15 @@ use tracing::{Instrument, debug, debug_span};
 use super::state::{DoubleBarrierState, created_before};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::guard::held::Held;
+use crate::guard::held::HeldResource;
 
 /// A guard that represents a member inside a double barrier.
 ///
 /// Dropping the guard leaves the barrier in the background, without waiting for the other members. The last member to
 /// leave also deletes the `ready` znode.
 ///
-/// The guard dereferences to [`Held`]. Its [`lost`](Held::lost) future resolves when the other members may consider
-/// this one to have left. A disconnect alone does not trigger it.
+/// The guard dereferences to [`HeldResource`]. Its [`lost`](HeldResource::lost) future resolves when the other members
+/// may consider this one to have left. A disconnect alone does not trigger it.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -32,14 +32,14 @@ use crate::guard::held::Held;
 #[derive(Debug)]
 #[must_use = "dropping the guard leaves the barrier"]
 pub struct DoubleBarrierGuard {
-    held: Held,
+    held: HeldResource,
     directory: String,
     /// The zxid at which the barrier opened. Members created before it belong to this generation.
     opened: Zxid,
 }
 
 impl DoubleBarrierGuard {
-    pub(super) fn new(held: Held, directory: String, opened: Zxid) -> Self {
+    pub(super) fn new(held: HeldResource, directory: String, opened: Zxid) -> Self {
         DoubleBarrierGuard { held, directory, opened }
     }
 
@@ -55,7 +55,7 @@ impl DoubleBarrierGuard {
         let DoubleBarrierGuard { held, directory, opened } = self;
         let (client, path) = (held.client().clone(), held.path().to_owned());
         let span = debug_span!("double_barrier.leave", path);
-        LeavingMember { client, directory, path, opened, held: Some(held), others: None }
+        LeavingBarrierMember { client, directory, path, opened, held: Some(held), others: None }
             .wait_for_all()
             .instrument(span)
             .await
@@ -63,27 +63,27 @@ impl DoubleBarrierGuard {
 }
 
 impl Deref for DoubleBarrierGuard {
-    type Target = Held;
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }
 
 /// A member that is leaving the barrier and waiting for the rest of its generation.
-struct LeavingMember {
+struct LeavingBarrierMember {
     client: Client,
     directory: String,
     path: String,
     opened: Zxid,
-    /// `None` once this member's znode has been released.
-    held: Option<Held>,
+    /// The hold on this member's znode, or `None` once that znode has been released.
+    held: Option<HeldResource>,
     /// The other members of this generation that may still be inside, or `None` before the first listing. The set only
     /// shrinks.
     others: Option<Vec<String>>,
 }
 
-impl LeavingMember {
+impl LeavingBarrierMember {
     /// Waits until the whole generation has left.
     ///
     /// The member with the lowest name leaves last and watches the highest. All others leave immediately and watch the

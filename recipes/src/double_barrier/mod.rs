@@ -34,5 +34,5 @@ mod enter;
 mod guard;
 mod state;
 
-pub use enter::{BoundDoubleBarrier, DoubleBarrier, EnterDoubleBarrier};
+pub use enter::{DoubleBarrier, DoubleBarrierBuilder, DoubleBarrierHandle};
 pub use guard::DoubleBarrierGuard;

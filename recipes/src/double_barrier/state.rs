@@ -11,7 +11,8 @@ const READY: &str = "ready";
 
 /// The data written to the barrier znode at each opening. Only the write matters, not the value.
 const OPENED: &str = "open";
-/// The version before -1. A request cannot check for version -1, which means "any", so an extra write skips it.
+/// The znode version that wraps around to -1 at the next write. Version checks treat -1 as "any version", so `open`
+/// writes twice to skip it.
 const VERSION_BEFORE_ANY: i32 = -2;
 
 /// Returns the path of the `ready` znode, which exists while a generation is inside.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tracing::Instrument;
 
-use super::Leadership;
-use super::candidate::{Candidate, candidate_options};
+use super::LeadershipGuard;
+use super::candidate::{CandidateOptions, candidate_options};
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::with;
 use crate::session::timeout::WaitTimeout;
@@ -26,16 +26,16 @@ use crate::session::timeout::WaitTimeout;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the campaign does not start until this is awaited"]
-pub struct Campaign {
-    candidate: Candidate,
+pub struct CampaignBuilder {
+    candidate: CandidateOptions,
     timeout: Option<Duration>,
 }
 
-impl Campaign {
-    with!(Leadership, Leadership::resign);
+impl CampaignBuilder {
+    with!(LeadershipGuard, LeadershipGuard::resign);
 
-    pub(super) fn new(candidate: Candidate) -> Self {
-        Campaign { candidate, timeout: None }
+    pub(super) fn new(candidate: CandidateOptions) -> Self {
+        CampaignBuilder { candidate, timeout: None }
     }
 
     /// Fails with [`Error::Timeout`] if this candidate is not the leader within `timeout`.
@@ -46,15 +46,15 @@ impl Campaign {
 
     candidate_options!();
 
-    async fn win(self) -> Result<Leadership, Error> {
+    async fn win(self) -> Result<LeadershipGuard, Error> {
         let candidate = self.candidate;
         let client = candidate.client().await?;
         loop {
             let mut entry = candidate.enqueue(&client).await?;
             match entry.wait_turn().await {
                 Ok(()) => {
-                    let Candidate { path, id, hold_options, .. } = candidate;
-                    return Ok(Leadership::new(entry.into_held(hold_options), path, id));
+                    let CandidateOptions { path, id, hold_options, .. } = candidate;
+                    return Ok(LeadershipGuard::new(entry.into_held(hold_options), path, id));
                 }
                 // Another client deleted this candidate's znode, or the whole election. Rejoin at the end of the queue.
                 Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
@@ -64,8 +64,8 @@ impl Campaign {
     }
 }
 
-impl IntoFuture for Campaign {
-    type Output = Result<Leadership, Error>;
+impl IntoFuture for CampaignBuilder {
+    type Output = Result<LeadershipGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Joins the wait queue and waits until this candidate is the leader.

@@ -5,11 +5,11 @@ use menagerie_core::client::Client;
 use tracing::field::Empty;
 use tracing::{Span, debug_span};
 
-use super::Jitter;
+use super::CampaignJitter;
 use crate::common::error::Error;
 use crate::guard::held::HoldOptions;
-use crate::reliable_write::parents::Parents;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
 use crate::wait_queue::queue::{QueueEntry, WaitQueue};
 
@@ -36,32 +36,32 @@ pub enum ElectionProfile {
 }
 
 impl ElectionProfile {
-    pub(super) fn naming(self) -> Naming {
+    pub(super) fn naming(self) -> LockNaming {
         match self {
-            ElectionProfile::Latch => Naming::Custom { before: "_c_".into(), marker: "-latch-".into() },
-            ElectionProfile::Selector => Naming::Curator,
+            ElectionProfile::Latch => LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
+            ElectionProfile::Selector => LockNaming::Curator,
         }
     }
 }
 
 /// A candidate's settings.
 #[derive(Debug, Clone)]
-pub(super) struct Candidate {
+pub(super) struct CandidateOptions {
     pub(super) client: Option<Client>,
     pub(super) path: String,
     pub(super) id: String,
     pub(super) profile: ElectionProfile,
-    pub(super) parents: Parents,
+    pub(super) parents: ParentPolicy,
     pub(super) hold_options: HoldOptions,
-    pub(super) jitter: Option<Jitter>,
+    pub(super) jitter: Option<CampaignJitter>,
     pub(super) resume: bool,
 }
 
-impl Candidate {
+impl CandidateOptions {
     pub(super) fn new(client: Option<Client>, path: String, id: String) -> Self {
         let (profile, parents, hold_options) =
-            (ElectionProfile::default(), Parents::default(), HoldOptions::new("election"));
-        Candidate { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
+            (ElectionProfile::default(), ParentPolicy::default(), HoldOptions::new("election"));
+        CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
     }
 
     /// Returns the client for the first campaign: the configured one, or else the ambient one.
@@ -98,13 +98,15 @@ impl Candidate {
     }
 }
 
-/// Defines the builder methods shared by `Campaign` and `RunElection`. The type must have a `candidate` field.
+/// Defines the builder methods shared by `CampaignBuilder` and `ElectionRunBuilder`. The type must have a `candidate`
+/// field.
 macro_rules! candidate_options {
     () => {
         crate::session::ambient::on_client!(candidate.client);
 
-        /// Sets how missing parent znodes are created. Defaults to [`Parents::Container`](crate::Parents::Container).
-        pub fn parents(mut self, parents: crate::reliable_write::parents::Parents) -> Self {
+        /// Sets how missing parent znodes are created. Defaults to
+        /// [`ParentPolicy::Container`](crate::ParentPolicy::Container).
+        pub fn parents(mut self, parents: crate::reliable_write::parents::ParentPolicy) -> Self {
             self.candidate.parents = parents;
             self
         }
@@ -123,8 +125,8 @@ macro_rules! candidate_options {
             self
         }
 
-        /// Resigns automatically once `time` has passed since a [revocation request](crate::Held::revocation) was
-        /// received.
+        /// Resigns automatically once `time` has passed since a [revocation request](crate::HeldResource::revocation)
+        /// was received.
         ///
         /// The leader is notified first, with [`LossReason::Revoked`](crate::LossReason::Revoked), and then its znode
         /// is deleted. Without this option, revocation requests are only advisory.
@@ -134,7 +136,7 @@ macro_rules! candidate_options {
         }
 
         /// Adds a random delay each time before the candidate joins the queue. There is no delay by default.
-        pub fn jitter(mut self, jitter: super::Jitter) -> Self {
+        pub fn jitter(mut self, jitter: super::CampaignJitter) -> Self {
             self.candidate.jitter = Some(jitter);
             self
         }

@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 
 use menagerie_core::client::Client;
 
-use super::candidate::Candidate;
-use super::{Campaign, ElectionProfile, LeaderContext, LeaderWatcher, RunElection};
+use super::candidate::CandidateOptions;
+use super::{CampaignBuilder, ElectionProfile, ElectionRunBuilder, LeaderContext, LeaderWatcher};
 use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::session::ambient::{self, on_client};
-use crate::wait_queue::contenders::{Contender, Contenders, list, watch_contenders};
+use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
 
 /// A leader election across processes. See [the module](crate::election) for its guarantees.
@@ -33,13 +33,13 @@ pub struct Election(());
 impl Election {
     /// Campaigns in the election at `path` as candidate `id`.
     ///
-    /// Returns a builder: set any options, then await it to get the [`Leadership`](super::Leadership).
-    pub fn campaign(path: impl Into<String>, id: impl Into<String>) -> Campaign {
+    /// Returns a builder: set any options, then await it to get the [`LeadershipGuard`](super::LeadershipGuard).
+    pub fn campaign(path: impl Into<String>, id: impl Into<String>) -> CampaignBuilder {
         Election::at(path).campaign(id)
     }
 
-    /// Runs `work` whenever candidate `id` is the leader of the election at `path`. See [`BoundElection::run`].
-    pub fn run<'a, F, W, R>(path: impl Into<String>, id: impl Into<String>, work: F) -> RunElection<'a, F>
+    /// Runs `work` whenever candidate `id` is the leader of the election at `path`. See [`ElectionHandle::run`].
+    pub fn run<'a, F, W, R>(path: impl Into<String>, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
         F: FnMut(LeaderContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
@@ -47,23 +47,23 @@ impl Election {
         Election::at(path).run(id, work)
     }
 
-    /// Watches the leader of the election at `path`. See [`BoundElection::observe`].
+    /// Watches the leader of the election at `path`. See [`ElectionHandle::observe`].
     pub async fn observe(path: impl Into<String>) -> Result<LeaderWatcher, Error> {
         Election::at(path).observe().await
     }
 
-    /// Lists the leader and the waiting candidates at `path`. See [`BoundElection::candidates`].
-    pub async fn candidates(path: impl Into<String>) -> Result<Vec<Contender>, Error> {
+    /// Lists the leader and the waiting candidates at `path`. See [`ElectionHandle::candidates`].
+    pub async fn candidates(path: impl Into<String>) -> Result<Vec<ContenderInfo>, Error> {
         Election::at(path).candidates().await
     }
 
-    /// Returns a stream of the candidate list at `path`. See [`BoundElection::watch_candidates`].
-    pub async fn watch_candidates(path: impl Into<String>) -> Result<Contenders, Error> {
+    /// Returns a stream of the candidate list at `path`. See [`ElectionHandle::watch_candidates`].
+    pub async fn watch_candidates(path: impl Into<String>) -> Result<ContenderStream, Error> {
         Election::at(path).watch_candidates().await
     }
 
-    /// Asks the current leader to resign. See [`BoundElection::request_revoke`].
-    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Option<Contender>, Error> {
+    /// Asks the current leader to resign. See [`ElectionHandle::request_revoke`].
+    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Option<ContenderInfo>, Error> {
         Election::at(path).request_revoke(reason).await
     }
 
@@ -78,15 +78,16 @@ impl Election {
     /// let leadership = election.campaign("host-7").await?;
     /// leadership.proclaim("10.0.0.7:80").await?;
     /// let mut receiver = watcher.watch();
-    /// let current = receiver.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.proclamation.is_some())).await?;
+    /// let current =
+    ///     receiver.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.proclamation.is_some())).await?;
     /// assert_eq!(current.as_ref().map(|leader| leader.id.as_str()), Some("host-7"));
     /// # drop(current);
     /// leadership.resign().await?;
     /// receiver.wait_for(Option::is_none).await?;
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundElection {
-        BoundElection { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> ElectionHandle {
+        ElectionHandle { client: None, path: path.into() }
     }
 }
 
@@ -106,19 +107,19 @@ impl Election {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundElection {
+pub struct ElectionHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundElection {
+impl ElectionHandle {
     on_client!(client);
 
     /// Campaigns as candidate `id`.
     ///
-    /// Returns a builder: set any options, then await it to get the [`Leadership`](super::Leadership).
-    pub fn campaign(&self, id: impl Into<String>) -> Campaign {
-        Campaign::new(self.candidate(id))
+    /// Returns a builder: set any options, then await it to get the [`LeadershipGuard`](super::LeadershipGuard).
+    pub fn campaign(&self, id: impl Into<String>) -> CampaignBuilder {
+        CampaignBuilder::new(self.candidate(id))
     }
 
     /// Runs `work` whenever candidate `id` is the leader, and cancels it when the leadership is lost.
@@ -131,12 +132,12 @@ impl BoundElection {
     ///
     /// `work` may be cancelled at any await point, and may be restarted within the same epoch. It can borrow local
     /// variables (`async |leader| …`) if the run is awaited in place. It must own its data if the run is spawned.
-    pub fn run<'a, F, W, R>(&self, id: impl Into<String>, work: F) -> RunElection<'a, F>
+    pub fn run<'a, F, W, R>(&self, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
         F: FnMut(LeaderContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
     {
-        RunElection::new(self.candidate(id), work)
+        ElectionRunBuilder::new(self.candidate(id), work)
     }
 
     /// Watches the leader among candidates that use [`ElectionProfile::Latch`], without becoming a candidate.
@@ -154,7 +155,7 @@ impl BoundElection {
         self.observe_as(ElectionProfile::default()).await
     }
 
-    /// Like [`BoundElection::observe`], but for candidates that use `profile`.
+    /// Like [`ElectionHandle::observe`], but for candidates that use `profile`.
     pub async fn observe_as(&self, profile: ElectionProfile) -> Result<LeaderWatcher, Error> {
         let client = self.client().await?;
         LeaderWatcher::open(client, self.path.clone(), profile).await
@@ -165,18 +166,18 @@ impl BoundElection {
     ///
     /// Works only for candidates that use [`ElectionProfile::Latch`]. Does not wait for a leader, and is safe to
     /// cancel.
-    pub async fn candidates(&self) -> Result<Vec<Contender>, Error> {
+    pub async fn candidates(&self) -> Result<Vec<ContenderInfo>, Error> {
         self.candidates_as(ElectionProfile::default()).await
     }
 
-    /// Like [`BoundElection::candidates`], but for candidates that use `profile`.
-    pub async fn candidates_as(&self, profile: ElectionProfile) -> Result<Vec<Contender>, Error> {
+    /// Like [`ElectionHandle::candidates`], but for candidates that use `profile`.
+    pub async fn candidates_as(&self, profile: ElectionProfile) -> Result<Vec<ContenderInfo>, Error> {
         list(&self.client().await?, &self.path, &profile.naming()).await
     }
 
-    /// Returns a stream that yields the list from [`BoundElection::candidates`] now and after each change.
+    /// Returns a stream that yields the list from [`ElectionHandle::candidates`] now and after each change.
     ///
-    /// To track only the leader, use [`BoundElection::observe`], which wakes less often.
+    /// To track only the leader, use [`ElectionHandle::observe`], which wakes less often.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -190,35 +191,39 @@ impl BoundElection {
     /// # drop(leadership);
     /// # Ok(()) });
     /// ```
-    pub async fn watch_candidates(&self) -> Result<Contenders, Error> {
+    pub async fn watch_candidates(&self) -> Result<ContenderStream, Error> {
         self.watch_candidates_as(ElectionProfile::default()).await
     }
 
-    /// Like [`BoundElection::watch_candidates`], but for candidates that use `profile`.
-    pub async fn watch_candidates_as(&self, profile: ElectionProfile) -> Result<Contenders, Error> {
+    /// Like [`ElectionHandle::watch_candidates`], but for candidates that use `profile`.
+    pub async fn watch_candidates_as(&self, profile: ElectionProfile) -> Result<ContenderStream, Error> {
         Ok(watch_contenders(self.client().await?, self.path.clone(), profile.naming()))
     }
 
     /// Asks the current leader to resign. Returns that leader, or `None` if there is none.
     ///
-    /// The leader receives the request through [`Held::revocation`](crate::Held::revocation) or
-    /// [`LeaderContext::revocation`], and may ignore it unless it set [`Campaign::revoke_after`] or
-    /// [`RunElection::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates that
-    /// use [`ElectionProfile::Latch`].
+    /// The leader receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation) or
+    /// [`LeaderContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
+    /// [`ElectionRunBuilder::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates
+    /// that use [`ElectionProfile::Latch`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the request may or may not have been made.
-    pub async fn request_revoke(&self, reason: &str) -> Result<Option<Contender>, Error> {
+    pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {
         self.request_revoke_as(ElectionProfile::default(), reason).await
     }
 
-    /// Like [`BoundElection::request_revoke`], but for candidates that use `profile`.
-    pub async fn request_revoke_as(&self, profile: ElectionProfile, reason: &str) -> Result<Option<Contender>, Error> {
+    /// Like [`ElectionHandle::request_revoke`], but for candidates that use `profile`.
+    pub async fn request_revoke_as(
+        &self,
+        profile: ElectionProfile,
+        reason: &str,
+    ) -> Result<Option<ContenderInfo>, Error> {
         request_first(&self.client().await?, &self.path, &profile.naming(), RevocationFormat::Append, reason).await
     }
 
-    fn candidate(&self, id: impl Into<String>) -> Candidate {
-        Candidate::new(self.client.clone(), self.path.clone(), id.into())
+    fn candidate(&self, id: impl Into<String>) -> CandidateOptions {
+        CandidateOptions::new(self.client.clone(), self.path.clone(), id.into())
     }
 
     async fn client(&self) -> Result<Client, Error> {

@@ -10,16 +10,16 @@ use crate::common::random;
 ///
 /// ```
 /// use std::time::Duration;
-/// use menagerie_recipes::{Election, election::Jitter};
+/// use menagerie_recipes::{Election, election::CampaignJitter};
 /// # menagerie_recipes::testing::doc_example(async |_| {
-/// let jitter = Jitter::Random(Duration::from_millis(50));
+/// let jitter = CampaignJitter::Random(Duration::from_millis(50));
 /// let leadership = Election::campaign("/shards/17", "host-7").jitter(jitter).await?;
 /// # drop(leadership);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Jitter {
+pub enum CampaignJitter {
     /// A uniformly distributed delay.
     Random(
         /// The maximum delay.
@@ -38,7 +38,7 @@ pub enum Jitter {
     },
 }
 
-impl Jitter {
+impl CampaignJitter {
     pub(super) fn delay(self) -> Duration {
         self.delay_at(uniform())
     }
@@ -46,8 +46,8 @@ impl Jitter {
     /// Maps a uniform sample in (0, 1] to a delay.
     fn delay_at(self, uniform: f64) -> Duration {
         match self {
-            Jitter::Random(max) => max.mul_f64(uniform),
-            Jitter::Weight { weight, unit } => {
+            CampaignJitter::Random(max) => max.mul_f64(uniform),
+            CampaignJitter::Weight { weight, unit } => {
                 (unit / weight.max(1)).mul_f64((-uniform.ln()).clamp(0.0, MAX_DELAY_IN_MEANS))
             }
         }
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn random_delay_stays_within_its_maximum() {
-        let jitter = Jitter::Random(UNIT);
+        let jitter = CampaignJitter::Random(UNIT);
         assert!((0..1000).all(|_| jitter.delay() <= UNIT));
         assert_eq!(jitter.delay_at(1.0), UNIT);
     }
@@ -82,7 +82,8 @@ mod tests {
         // Compare the two delays on a grid of quantiles, so that the test is deterministic.
         const STEPS: u32 = 500;
         let quantile = |step: u32| (f64::from(step) + 0.5) / f64::from(STEPS);
-        let (light, heavy) = (Jitter::Weight { weight: 1, unit: UNIT }, Jitter::Weight { weight: 3, unit: UNIT });
+        let (light, heavy) =
+            (CampaignJitter::Weight { weight: 1, unit: UNIT }, CampaignJitter::Weight { weight: 3, unit: UNIT });
         let pairs = (0..STEPS).flat_map(|first| (0..STEPS).map(move |second| (quantile(first), quantile(second))));
         let heavy_first = pairs.filter(|(first, second)| heavy.delay_at(*first) < light.delay_at(*second)).count();
         let share = heavy_first as f64 / f64::from(STEPS * STEPS);

@@ -9,18 +9,18 @@ use super::proclamation;
 use crate::common::error::Error;
 use crate::common::retry;
 use crate::common::shutdown::ShutdownSignal;
-use crate::guard::fence::{Fenced, FencingToken};
-use crate::guard::held::Held;
+use crate::guard::fence::{FencedMulti, FencingToken};
+use crate::guard::held::HeldResource;
 use crate::guard::monitor::LossSignal;
 use crate::guard::revocation;
 use crate::guard::revocation_request::RevocationRequest;
 
 /// A guard that represents the leadership of an election.
 ///
-/// Dropping the guard resigns in the background. Use [`Leadership::resign`] to wait for the result.
+/// Dropping the guard resigns in the background. Use [`LeadershipGuard::resign`] to wait for the result.
 ///
-/// The guard dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid) and
-/// [`run`](Held::run).
+/// The guard dereferences to [`HeldResource`], which provides [`lost`](HeldResource::lost),
+/// [`is_valid`](HeldResource::is_valid) and [`run`](HeldResource::run).
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -37,15 +37,15 @@ use crate::guard::revocation_request::RevocationRequest;
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the guard resigns the leadership"]
-pub struct Leadership {
-    held: Held,
+pub struct LeadershipGuard {
+    held: HeldResource,
     directory: String,
     id: String,
 }
 
-impl Leadership {
-    pub(super) fn new(held: Held, directory: String, id: String) -> Self {
-        Leadership { held, directory, id }
+impl LeadershipGuard {
+    pub(super) fn new(held: HeldResource, directory: String, id: String) -> Self {
+        LeadershipGuard { held, directory, id }
     }
 
     /// Returns the leader's candidate id.
@@ -53,7 +53,8 @@ impl Leadership {
         &self.id
     }
 
-    /// Returns the leader's epoch, which is its [fencing token](Held::token). Each new leader has a higher epoch.
+    /// Returns the leader's epoch, which is its [fencing token](HeldResource::token). Each new leader has a higher
+    /// epoch.
     pub fn epoch(&self) -> FencingToken {
         self.held.token()
     }
@@ -72,7 +73,7 @@ impl Leadership {
     }
 
     /// Starts a multi that is applied only if this candidate is still the leader. See [`LeaderContext::fenced`].
-    pub fn fenced(&self) -> Fenced {
+    pub fn fenced(&self) -> FencedMulti {
         self.context().fenced()
     }
 
@@ -85,7 +86,7 @@ impl Leadership {
     ///
     /// Waits until the client knows whether its session and znode still exist. If they do, no other candidate has led
     /// in the meantime, and this guard becomes valid again with the same epoch. Futures from earlier calls to
-    /// [`Held::lost`] stay resolved, so call it again. Does nothing if the leadership has not been lost.
+    /// [`HeldResource::lost`] stay resolved, so call it again. Does nothing if the leadership has not been lost.
     ///
     /// This method is cancel safe: dropping the future changes nothing.
     ///
@@ -120,10 +121,10 @@ impl Leadership {
     }
 }
 
-impl Deref for Leadership {
-    type Target = Held;
+impl Deref for LeadershipGuard {
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }
@@ -176,7 +177,7 @@ impl LeaderContext {
     }
 
     /// Returns a future that resolves when the shutdown future passed to
-    /// [`RunElection::until`](super::RunElection::until) resolves.
+    /// [`ElectionRunBuilder::until`](super::ElectionRunBuilder::until) resolves.
     ///
     /// The work should then finish. The leadership is kept until it does. If the run was not started with `until`, this
     /// future never resolves.
@@ -188,7 +189,7 @@ impl LeaderContext {
         LeaderContext { shutdown: shutdown.clone(), ..self }
     }
 
-    /// Waits until another client asks this leader to resign. See [`Held::revocation`].
+    /// Waits until another client asks this leader to resign. See [`HeldResource::revocation`].
     ///
     /// # Errors
     /// [`Error::Lost`] or [`Error::SessionExpired`] if the leadership is lost first.
@@ -210,8 +211,8 @@ impl LeaderContext {
     /// assert!(matches!(result, Err(Error::Lost { .. })), "the `Leadership` guard was dropped");
     /// # Ok(()) });
     /// ```
-    pub fn fenced(&self) -> Fenced {
-        Fenced::new(&self.client, [self.path.as_str()])
+    pub fn fenced(&self) -> FencedMulti {
+        FencedMulti::new(&self.client, [self.path.as_str()])
     }
 
     /// Publishes `data` to all clients that [observe](super::Election::observe) the election, replacing any earlier

@@ -14,15 +14,15 @@
 //! ```
 //!
 //! * **Guarantee.** While one leadership is valid, no other candidate in the same election has one.
-//!   [`Held::valid_until`](crate::Held::valid_until) describes the only exception. Each new leader has a higher epoch.
-//!   Candidates lead in the order in which they joined, and each watches only its predecessor.
+//!   [`HeldResource::valid_until`](crate::HeldResource::valid_until) describes the only exception. Each new leader has
+//!   a higher epoch. Candidates lead in the order in which they joined, and each watches only its predecessor.
 //! * **Failures.** If the leader dies, the next candidate takes over when the leader's session expires. A disconnected
 //!   leader is notified immediately, or when its session may have expired, depending on its
 //!   [`LossPolicy`](crate::LossPolicy). If the session survives, the leader can continue with the same znode and epoch:
-//!   [`Election::run`] does this automatically, and [`Leadership::regain`] does it on request. After session expiry,
-//!   `run` campaigns again as a new candidate in a new session. A [`Leadership`] does not.
-//! * **Fencing.** Use [`Leadership::fenced`] or [`LeaderContext::fenced`] for writes to znodes, and
-//!   [`Leadership::epoch`] for external resources.
+//!   [`Election::run`] does this automatically, and [`LeadershipGuard::regain`] does it on request. After session
+//!   expiry, `run` campaigns again as a new candidate in a new session. A [`LeadershipGuard`] does not.
+//! * **Fencing.** Use [`LeadershipGuard::fenced`] or [`LeaderContext::fenced`] for writes to znodes, and
+//!   [`LeadershipGuard::epoch`] for external resources.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. `run` cancels the work
 //!   when the leadership is lost.
 //! * **Layout.** As in Apache Curator's `LeaderLatch`, each candidate is an ephemeral znode
@@ -41,10 +41,10 @@ mod observe;
 mod proclamation;
 mod run;
 
-pub use campaign::Campaign;
+pub use campaign::CampaignBuilder;
 pub use candidate::ElectionProfile;
-pub use handle::{BoundElection, Election};
-pub use jitter::Jitter;
-pub use leadership::{LeaderContext, Leadership};
+pub use handle::{Election, ElectionHandle};
+pub use jitter::CampaignJitter;
+pub use leadership::{LeaderContext, LeadershipGuard};
 pub use observe::{LeaderInfo, LeaderWatcher};
-pub use run::{CandidateRole, RunElection};
+pub use run::{CandidateRole, ElectionRunBuilder};

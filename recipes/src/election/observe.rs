@@ -18,7 +18,7 @@ use crate::common::retry::until_answered;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
 use crate::watch::state_watcher::{StateSource, StateWatcher};
 
@@ -77,7 +77,7 @@ pub struct LeaderWatcher(StateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, profile: ElectionProfile) -> Result<Self, Error> {
-        StateWatcher::open(LeaderSource { client, path, naming: profile.naming(), watches: Vec::new() })
+        StateWatcher::open(LeaderStateSource { client, path, naming: profile.naming(), watches: Vec::new() })
             .await
             .map(LeaderWatcher)
     }
@@ -107,15 +107,15 @@ impl fmt::Debug for LeaderWatcher {
     }
 }
 
-struct LeaderSource {
+struct LeaderStateSource {
     client: Client,
     path: String,
-    naming: Naming,
+    naming: LockNaming,
     /// Watches on every znode that the last result depends on. If any of them fires, the result is stale.
     watches: Vec<OneshotWatch>,
 }
 
-impl StateSource for LeaderSource {
+impl StateSource for LeaderStateSource {
     type State = Option<LeaderInfo>;
 
     fn client(&self) -> &Client {
@@ -148,10 +148,10 @@ impl StateSource for LeaderSource {
 
 /// The leader and the watches that cover it, or `None` if the election changed between two reads and must be read
 /// again.
-type LeaderRead = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
+type LeaderReadResult = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
-impl LeaderSource {
-    async fn try_read(&self) -> Result<LeaderRead, Error> {
+impl LeaderStateSource {
+    async fn try_read(&self) -> Result<LeaderReadResult, Error> {
         let (proclamation, proclamation_watch) =
             match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
                 Ok((proclamation, _, watch)) => (proclamation, watch),
@@ -185,14 +185,14 @@ impl LeaderSource {
         }
     }
 
-    async fn watch_missing_directory(&self) -> Result<LeaderRead, Error> {
+    async fn watch_missing_directory(&self) -> Result<LeaderReadResult, Error> {
         let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
         Ok(stat.is_none().then(|| (vec![watch], None)))
     }
 
     /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
     /// the result.
-    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderRead, Error> {
+    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderReadResult, Error> {
         match until_answered(|| self.client.get_children_and_watch(&self.path)).await {
             Ok((names, _, watch)) => {
                 let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();

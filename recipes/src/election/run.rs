@@ -10,8 +10,8 @@ use menagerie_core::client::Client;
 use tokio::sync::watch;
 use tracing::{Instrument, Span, debug, debug_span};
 
-use super::candidate::{Candidate, candidate_options};
-use super::{LeaderContext, Leadership};
+use super::candidate::{CandidateOptions, candidate_options};
+use super::{LeaderContext, LeadershipGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::FencingToken;
@@ -74,17 +74,17 @@ pub enum CandidateRole {
 /// # Ok(()) });
 /// ```
 #[must_use = "the campaign does not start until this is awaited"]
-pub struct RunElection<'a, F> {
-    candidate: Candidate,
+pub struct ElectionRunBuilder<'a, F> {
+    candidate: CandidateOptions,
     work: F,
     role: watch::Sender<CandidateRole>,
     /// The lifetime of the data that `work` borrows.
     lifetime: PhantomData<&'a ()>,
 }
 
-impl<F> RunElection<'_, F> {
-    pub(super) fn new(candidate: Candidate, work: F) -> Self {
-        RunElection { candidate, work, role: watch::Sender::new(CandidateRole::Absent), lifetime: PhantomData }
+impl<F> ElectionRunBuilder<'_, F> {
+    pub(super) fn new(candidate: CandidateOptions, work: F) -> Self {
+        ElectionRunBuilder { candidate, work, role: watch::Sender::new(CandidateRole::Absent), lifetime: PhantomData }
     }
 
     /// Returns a receiver for the candidate's current role. The channel closes when the run ends.
@@ -99,7 +99,7 @@ impl<F> RunElection<'_, F> {
     }
 }
 
-impl<F, W, R> RunElection<'_, F>
+impl<F, W, R> ElectionRunBuilder<'_, F>
 where
     F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
@@ -120,7 +120,7 @@ where
     /// let run = election.run("host-7", |leader| {
     /// #   drop(stop.take());
     ///     async move {
-    ///         leader.recalled().await; // work until shutdown, then finish up
+    ///         leader.shutdown_requested().await; // work until shutdown, then finish up
     ///         ControlFlow::<()>::Continue(())
     ///     }
     /// });
@@ -140,7 +140,7 @@ where
     }
 }
 
-impl<'a, F, W, R> IntoFuture for RunElection<'a, F>
+impl<'a, F, W, R> IntoFuture for ElectionRunBuilder<'a, F>
 where
     F: FnMut(LeaderContext) -> W + Send + 'a,
     W: Future<Output = ControlFlow<R>> + Send + 'a,
@@ -172,15 +172,15 @@ where
     }
 }
 
-impl<F> fmt::Debug for RunElection<'_, F> {
+impl<F> fmt::Debug for ElectionRunBuilder<'_, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RunElection").field("candidate", &self.candidate).finish_non_exhaustive()
+        f.debug_struct("ElectionRunBuilder").field("candidate", &self.candidate).finish_non_exhaustive()
     }
 }
 
 /// Campaigns repeatedly until the work breaks with a value. Returns `None` on shutdown.
 async fn run<F, W, R>(
-    mut candidate: Candidate,
+    mut candidate: CandidateOptions,
     mut work: F,
     role: watch::Sender<CandidateRole>,
     shutdown: ShutdownSignal,
@@ -211,7 +211,7 @@ where
 
 /// Runs one term: joins the queue, waits for the leadership, runs the work and resigns.
 async fn run_term<F, W, R>(
-    candidate: &Candidate,
+    candidate: &CandidateOptions,
     client: &Client,
     work: &mut F,
     role: &watch::Sender<CandidateRole>,
@@ -227,8 +227,8 @@ where
     let campaign = async {
         let mut entry = candidate.enqueue(client).await?;
         entry.wait_turn_with_progress(|position| set_role(CandidateRole::Follower { position })).await?;
-        let Candidate { path, id, hold_options, .. } = candidate.clone();
-        Ok::<_, Error>(Leadership::new(entry.into_held(hold_options), path, id))
+        let CandidateOptions { path, id, hold_options, .. } = candidate.clone();
+        Ok::<_, Error>(LeadershipGuard::new(entry.into_held(hold_options), path, id))
     };
     // Each campaign gets its own span. The work runs outside it, because the work may join other wait queues, which
     // record into the current span.

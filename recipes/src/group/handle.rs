@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::client::Client;
 
-use super::{JoinGroup, Members};
-use crate::common::codec::{AnyCodec, Codec, Raw};
+use super::{GroupJoinBuilder, GroupWatcher};
+use crate::common::codec::{Codec, DynCodec, Raw};
 use crate::common::error::Error;
 use crate::session::ambient::{self, on_client};
 
@@ -33,12 +33,12 @@ impl Group {
     /// Joins the group at `path` as member `id`.
     ///
     /// Returns a builder: set any options, then await it to get the member handle.
-    pub fn join(path: impl Into<String>, id: impl Into<String>) -> JoinGroup {
+    pub fn join(path: impl Into<String>, id: impl Into<String>) -> GroupJoinBuilder {
         Group::at(path).join(id)
     }
 
-    /// Watches the members of the group at `path`. See [`BoundGroup::members`].
-    pub async fn members(path: impl Into<String>) -> Result<Members, Error> {
+    /// Watches the members of the group at `path`. See [`GroupHandle::members`].
+    pub async fn members(path: impl Into<String>) -> Result<GroupWatcher, Error> {
         Group::at(path).members().await
     }
 
@@ -54,8 +54,8 @@ impl Group {
     /// assert_eq!(names, ["a", "b"]);
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundGroup {
-        BoundGroup { client: None, path: path.into(), codec: Arc::new(Raw) }
+    pub fn at(path: impl Into<String>) -> GroupHandle {
+        GroupHandle { client: None, path: path.into(), codec: Arc::new(Raw) }
     }
 }
 
@@ -74,13 +74,13 @@ impl Group {
 /// assert_eq!(remaining[0].id, second.id());
 /// # Ok(()) });
 /// ```
-pub struct BoundGroup<T = Bytes> {
+pub struct GroupHandle<T = Bytes> {
     client: Option<Client>,
     path: String,
-    codec: AnyCodec<T>,
+    codec: DynCodec<T>,
 }
 
-impl<T> BoundGroup<T> {
+impl<T> GroupHandle<T> {
     on_client!(client);
 
     /// Returns a handle for the same group that encodes and decodes payloads with `codec`.
@@ -101,19 +101,19 @@ impl<T> BoundGroup<T> {
     /// assert_eq!(peers[0].value()?.tasks, 4);
     /// # Ok(()) });
     /// ```
-    pub fn with_codec<U>(self, codec: impl Codec<U> + Send + Sync + 'static) -> BoundGroup<U> {
-        BoundGroup { client: self.client, path: self.path, codec: Arc::new(codec) }
+    pub fn with_codec<U>(self, codec: impl Codec<U> + Send + Sync + 'static) -> GroupHandle<U> {
+        GroupHandle { client: self.client, path: self.path, codec: Arc::new(codec) }
     }
 
     /// Joins the group as member `id`.
     ///
     /// Returns a builder: set any options, then await it to get the member handle.
-    pub fn join(&self, id: impl Into<String>) -> JoinGroup<T> {
-        JoinGroup::new(self.client.clone(), self.path.clone(), id.into(), Arc::clone(&self.codec))
+    pub fn join(&self, id: impl Into<String>) -> GroupJoinBuilder<T> {
+        GroupJoinBuilder::new(self.client.clone(), self.path.clone(), id.into(), Arc::clone(&self.codec))
     }
 }
 
-impl<T: 'static> BoundGroup<T> {
+impl<T: 'static> GroupHandle<T> {
     /// Reads the group's members and keeps the list up to date. If the group znode does not exist, the list is empty.
     ///
     /// # Errors
@@ -122,20 +122,20 @@ impl<T: 'static> BoundGroup<T> {
     ///
     /// # Cancel safety
     /// Dropping the future leaves no watch behind.
-    pub async fn members(&self) -> Result<Members<T>, Error> {
+    pub async fn members(&self) -> Result<GroupWatcher<T>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        Members::open(client, self.path.clone(), Arc::clone(&self.codec)).await
+        GroupWatcher::open(client, self.path.clone(), Arc::clone(&self.codec)).await
     }
 }
 
-impl<T> Clone for BoundGroup<T> {
+impl<T> Clone for GroupHandle<T> {
     fn clone(&self) -> Self {
-        BoundGroup { client: self.client.clone(), path: self.path.clone(), codec: Arc::clone(&self.codec) }
+        GroupHandle { client: self.client.clone(), path: self.path.clone(), codec: Arc::clone(&self.codec) }
     }
 }
 
-impl<T> fmt::Debug for BoundGroup<T> {
+impl<T> fmt::Debug for GroupHandle<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BoundGroup").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("GroupHandle").field("path", &self.path).finish_non_exhaustive()
     }
 }

@@ -10,13 +10,13 @@ use menagerie_core::wire::{CreateMode, path};
 use tokio::sync::watch;
 use tracing::{Instrument, debug_span};
 
-use crate::common::codec::{AnyCodec, CodecError};
+use crate::common::codec::{CodecError, DynCodec};
 use crate::common::error::{Error, GuardedWorkError};
 use crate::common::paths::check_name;
 use crate::guard::held::combine_results;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
-use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
 
@@ -40,26 +40,26 @@ use crate::session::timeout::WaitTimeout;
 /// # }
 /// ```
 #[must_use = "the group is not joined until this is awaited"]
-pub struct JoinGroup<T = Bytes> {
+pub struct GroupJoinBuilder<T = Bytes> {
     client: Option<Client>,
     path: String,
     id: String,
-    codec: AnyCodec<T>,
+    codec: DynCodec<T>,
     payload: Result<Bytes, CodecError>,
-    parents: Parents,
+    parents: ParentPolicy,
     on_conflict: OnConflict,
     timeout: Option<Duration>,
 }
 
-impl<T> JoinGroup<T> {
-    pub(super) fn new(client: Option<Client>, path: String, id: String, codec: AnyCodec<T>) -> Self {
-        let (payload, parents, on_conflict) = (Ok(Bytes::new()), Parents::default(), OnConflict::default());
-        JoinGroup { client, path, id, codec, payload, parents, on_conflict, timeout: None }
+impl<T> GroupJoinBuilder<T> {
+    pub(super) fn new(client: Option<Client>, path: String, id: String, codec: DynCodec<T>) -> Self {
+        let (payload, parents, on_conflict) = (Ok(Bytes::new()), ParentPolicy::default(), OnConflict::default());
+        GroupJoinBuilder { client, path, id, codec, payload, parents, on_conflict, timeout: None }
     }
 
     /// Sets the payload that other processes see for this member. Empty by default.
     ///
-    /// The payload is bytes, unless a codec was set with [`with_codec`](super::BoundGroup::with_codec).
+    /// The payload is bytes, unless a codec was set with [`with_codec`](super::GroupHandle::with_codec).
     pub fn payload(mut self, payload: impl Into<T>) -> Self {
         self.payload = self.codec.encode(&payload.into());
         self
@@ -84,7 +84,10 @@ impl<T> JoinGroup<T> {
     ///
     /// # Cancel safety
     /// Dropping the future cancels `work` and leaves the group in the background.
-    pub async fn with<R, E: From<Error>>(self, work: impl AsyncFnOnce(&Member<T>) -> Result<R, E>) -> Result<R, E>
+    pub async fn with<R, E: From<Error>>(
+        self,
+        work: impl AsyncFnOnce(&GroupMemberGuard<T>) -> Result<R, E>,
+    ) -> Result<R, E>
     where
         T: 'static,
     {
@@ -93,20 +96,20 @@ impl<T> JoinGroup<T> {
         combine_results(outcome, member.leave().await)
     }
 
-    async fn join(self) -> Result<Member<T>, Error> {
+    async fn join(self) -> Result<GroupMemberGuard<T>, Error> {
         check_name(&self.id)?;
-        let JoinGroup { path: directory, id, codec, payload, parents, on_conflict, .. } = self;
+        let GroupJoinBuilder { path: directory, id, codec, payload, parents, on_conflict, .. } = self;
         let (path, mode) = (path::join(&directory, &id), CreateMode::Ephemeral);
         let data = payload.map_err(|source| Error::payload(&path, source))?;
         let client = ambient::resolve(self.client, &directory).await?;
         let mut node = NodeKeeper::start(NodeSpec { client, path, mode, ttl: None, data, parents, on_conflict });
-        node.established().await?;
-        Ok(Member { id, node, codec })
+        node.wait_until_created().await?;
+        Ok(GroupMemberGuard { id, node, codec })
     }
 }
 
-impl<T: 'static> IntoFuture for JoinGroup<T> {
-    type Output = Result<Member<T>, Error>;
+impl<T: 'static> IntoFuture for GroupJoinBuilder<T> {
+    type Output = Result<GroupMemberGuard<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Joins the group, and waits until the member's znode exists.
@@ -125,9 +128,9 @@ impl<T: 'static> IntoFuture for JoinGroup<T> {
     }
 }
 
-impl<T> fmt::Debug for JoinGroup<T> {
+impl<T> fmt::Debug for GroupJoinBuilder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinGroup").field("path", &self.path).field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("GroupJoinBuilder").field("path", &self.path).field("id", &self.id).finish_non_exhaustive()
     }
 }
 
@@ -147,13 +150,13 @@ impl<T> fmt::Debug for JoinGroup<T> {
 /// # Ok(()) });
 /// ```
 #[must_use = "dropping the member leaves the group"]
-pub struct Member<T = Bytes> {
+pub struct GroupMemberGuard<T = Bytes> {
     id: String,
     node: NodeKeeper,
-    codec: AnyCodec<T>,
+    codec: DynCodec<T>,
 }
 
-impl<T> Member<T> {
+impl<T> GroupMemberGuard<T> {
     /// Returns the member's id.
     pub fn id(&self) -> &str {
         &self.id
@@ -197,8 +200,8 @@ impl<T> Member<T> {
     }
 }
 
-impl<T> fmt::Debug for Member<T> {
+impl<T> fmt::Debug for GroupMemberGuard<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Member").field("id", &self.id).field("node", &self.node).finish_non_exhaustive()
+        f.debug_struct("GroupMemberGuard").field("id", &self.id).field("node", &self.node).finish_non_exhaustive()
     }
 }

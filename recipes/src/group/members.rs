@@ -12,7 +12,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::sync::watch;
 
-use crate::common::codec::{AnyCodec, CodecError};
+use crate::common::codec::{CodecError, DynCodec};
 use crate::common::error::Error;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
@@ -32,7 +32,7 @@ use crate::watch::state_watcher::{StateSource, StateWatcher};
 /// # Ok(()) });
 /// ```
 #[non_exhaustive]
-pub struct Peer<T = Bytes> {
+pub struct GroupMemberInfo<T = Bytes> {
     /// The member's id.
     pub id: String,
     /// The member's encoded payload.
@@ -43,14 +43,14 @@ pub struct Peer<T = Bytes> {
     pub token: FencingToken,
     /// The time at which the member joined, by the server's clock.
     pub since: SystemTime,
-    codec: AnyCodec<T>,
+    codec: DynCodec<T>,
 }
 
-impl<T> Peer<T> {
+impl<T> GroupMemberInfo<T> {
     /// Decodes the member's payload with the group's codec.
     ///
     /// # Errors
-    /// Fails if the codec cannot decode the payload. The peer is still a member of the group.
+    /// Fails if the codec cannot decode the payload. The member still belongs to the group.
     pub fn value(&self) -> Result<T, CodecError> {
         self.codec.decode(&self.payload)
     }
@@ -61,30 +61,30 @@ impl<T> Peer<T> {
     }
 }
 
-impl<T> Clone for Peer<T> {
+impl<T> Clone for GroupMemberInfo<T> {
     fn clone(&self) -> Self {
-        let Peer { id, payload, session, token, since, codec } = self;
+        let GroupMemberInfo { id, payload, session, token, since, codec } = self;
         let (id, payload, codec) = (id.clone(), payload.clone(), Arc::clone(codec));
-        Peer { id, payload, session: *session, token: *token, since: *since, codec }
+        GroupMemberInfo { id, payload, session: *session, token: *token, since: *since, codec }
     }
 }
 
-impl<T> PartialEq for Peer<T> {
+impl<T> PartialEq for GroupMemberInfo<T> {
     fn eq(&self, other: &Self) -> bool {
         self.fields() == other.fields()
     }
 }
 
-impl<T> Eq for Peer<T> {}
+impl<T> Eq for GroupMemberInfo<T> {}
 
-impl<T> fmt::Debug for Peer<T> {
+impl<T> fmt::Debug for GroupMemberInfo<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Peer").field(&self.fields()).finish()
+        f.debug_tuple("GroupMemberInfo").field(&self.fields()).finish()
     }
 }
 
 /// A group's members, sorted by id.
-type PeerList<T> = Arc<[Peer<T>]>;
+type GroupMemberList<T> = Arc<[GroupMemberInfo<T>]>;
 
 /// Tracks the member list of a group.
 ///
@@ -108,46 +108,48 @@ type PeerList<T> = Arc<[Peer<T>]>;
 /// # drop(member);
 /// # Ok(()) });
 /// ```
-pub struct Members<T = Bytes>(StateWatcher<PeerList<T>>);
+pub struct GroupWatcher<T = Bytes>(StateWatcher<GroupMemberList<T>>);
 
-impl<T: 'static> Members<T> {
-    pub(super) async fn open(client: Client, path: String, codec: AnyCodec<T>) -> Result<Self, Error> {
-        StateWatcher::open(MemberListSource { children: ChildrenCache::new(client, path), codec }).await.map(Members)
+impl<T: 'static> GroupWatcher<T> {
+    pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
+        StateWatcher::open(MemberListSource { children: ChildrenCache::new(client, path), codec })
+            .await
+            .map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.
-    pub fn now(&self) -> PeerList<T> {
+    pub fn now(&self) -> GroupMemberList<T> {
         self.0.now()
     }
 
     /// Returns a watch channel receiver, for reading the current list or waiting for a change.
-    pub fn watch(&self) -> watch::Receiver<PeerList<T>> {
+    pub fn watch(&self) -> watch::Receiver<GroupMemberList<T>> {
         self.0.watch()
     }
 }
 
-impl<T: 'static> Stream for Members<T> {
-    type Item = PeerList<T>;
+impl<T: 'static> Stream for GroupWatcher<T> {
+    type Item = GroupMemberList<T>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<PeerList<T>>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<GroupMemberList<T>>> {
         self.0.poll_next(context)
     }
 }
 
-impl<T: 'static> fmt::Debug for Members<T> {
+impl<T: 'static> fmt::Debug for GroupWatcher<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Members").field("now", &self.now()).finish_non_exhaustive()
+        f.debug_struct("GroupWatcher").field("now", &self.now()).finish_non_exhaustive()
     }
 }
 
 /// Builds the member list from the group's cached children.
 struct MemberListSource<T> {
     children: ChildrenCache,
-    codec: AnyCodec<T>,
+    codec: DynCodec<T>,
 }
 
 impl<T: 'static> StateSource for MemberListSource<T> {
-    type State = PeerList<T>;
+    type State = GroupMemberList<T>;
 
     fn client(&self) -> &Client {
         self.children.client()
@@ -157,7 +159,7 @@ impl<T: 'static> StateSource for MemberListSource<T> {
         self.children.switch_session(client);
     }
 
-    async fn read(&mut self) -> Result<PeerList<T>, Error> {
+    async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
         self.children.refresh().await?;
         Ok(self.children.children().map(|child| peer(child, &self.codec)).collect())
     }
@@ -167,8 +169,8 @@ impl<T: 'static> StateSource for MemberListSource<T> {
     }
 }
 
-fn peer<T>((id, payload, stat): (&str, &Bytes, &Stat), codec: &AnyCodec<T>) -> Peer<T> {
-    Peer {
+fn peer<T>((id, payload, stat): (&str, &Bytes, &Stat), codec: &DynCodec<T>) -> GroupMemberInfo<T> {
+    GroupMemberInfo {
         id: id.to_owned(),
         payload: payload.clone(),
         session: stat.ephemeral_owner,

@@ -15,9 +15,9 @@
 //!   set last, as long as its handle exists and it has a session. The list reflects a recent state. Observers may miss
 //!   short-lived states, but always see the latest one.
 //! * **Failures.** A member that dies leaves the list when its session expires. A running member rejoins automatically
-//!   if its session expires or its znode is deleted ([`Member::status`]). Observers also continue in a new session. A
-//!   lost reply never creates a second znode. If another session uses the same id, the member waits or replaces it
-//!   ([`OnConflict`](crate::OnConflict)).
+//!   if its session expires or its znode is deleted ([`GroupMemberGuard::status`]). Observers also continue in a new
+//!   session. A lost reply never creates a second znode. If another session uses the same id, the member waits or
+//!   replaces it ([`OnConflict`](crate::OnConflict)).
 //! * **Fencing.** None: membership grants no exclusive access. Use [`Election`](crate::Election) or
 //!   [`Lock`](crate::Lock) for that.
 //! * **Cancel safety.** Dropping a future or handle at any point leaves no znode or watch behind.
@@ -29,6 +29,6 @@ mod handle;
 mod join;
 mod members;
 
-pub use handle::{BoundGroup, Group};
-pub use join::{JoinGroup, Member};
-pub use members::{Members, Peer};
+pub use handle::{Group, GroupHandle};
+pub use join::{GroupJoinBuilder, GroupMemberGuard};
+pub use members::{GroupMemberInfo, GroupWatcher};

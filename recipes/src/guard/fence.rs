@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CreateOptions, Multi, MultiOutcome, Version};
+use menagerie_core::client::{Client, CreateOptions, MultiBuilder, MultiOutcome, Version};
 use menagerie_core::wire::{ErrorCode, Zxid};
 
 use crate::common::error::{Error, LossReason};
@@ -71,37 +71,37 @@ impl fmt::Display for FencingToken {
 /// ```
 #[derive(Debug)]
 #[must_use = "nothing is sent until `commit` is called"]
-pub struct Fenced {
-    writes: Multi,
+pub struct FencedMulti {
+    writes: MultiBuilder,
     /// The guard's znode paths, for error messages.
     path: String,
 }
 
-impl Fenced {
+impl FencedMulti {
     /// Starts a multi that is applied only if all znodes in `held` exist.
     pub(crate) fn new<'a>(client: &Client, held: impl IntoIterator<Item = &'a str>) -> Self {
         let held: Vec<&str> = held.into_iter().collect();
-        Fenced { path: held.join(", "), writes: client.multi_while(held) }
+        FencedMulti { path: held.join(", "), writes: client.multi_while(held) }
     }
 
-    /// Requires that the znode exists and has the given version. See [`Multi::check`].
+    /// Requires that the znode exists and has the given version. See [`MultiBuilder::check`].
     pub fn check(self, path: &str, version: impl Into<Version>) -> Self {
-        Fenced { writes: self.writes.check(path, version), ..self }
+        FencedMulti { writes: self.writes.check(path, version), ..self }
     }
 
     /// Creates a znode. See [`Client::create`].
     pub fn create(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
-        Fenced { writes: self.writes.create(path, data, options), ..self }
+        FencedMulti { writes: self.writes.create(path, data, options), ..self }
     }
 
     /// Sets a znode's data. See [`Client::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        Fenced { writes: self.writes.set_data(path, data, version), ..self }
+        FencedMulti { writes: self.writes.set_data(path, data, version), ..self }
     }
 
     /// Deletes a znode. See [`Client::delete`].
     pub fn delete(self, path: &str, version: impl Into<Version>) -> Self {
-        Fenced { writes: self.writes.delete(path, version), ..self }
+        FencedMulti { writes: self.writes.delete(path, version), ..self }
     }
 
     /// Sends the batch, and returns one outcome for each operation, in order.

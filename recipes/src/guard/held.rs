@@ -13,15 +13,15 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 use tracing::{Span, debug, debug_span};
 
-use super::fence::{Fenced, FencingToken};
+use super::fence::{FencedMulti, FencingToken};
 use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedNode, valid_until, watch_node};
 use super::reentry;
-use super::revocation::{self, AutoRelease};
+use super::revocation::{self, AutoReleaseHandle};
 use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldTimer;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{Cleanup, CleanupResult, CleanupTarget, Removal};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupResult, CleanupTarget};
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
@@ -47,21 +47,22 @@ impl HoldOptions {
     }
 }
 
-/// The state that all guards share: path, fencing token and loss detection. Every guard dereferences to this type.
+/// The state that the guards of locks, permits, leaderships and other resources share: path, fencing token and loss
+/// detection. These guards dereference to this type.
 ///
 /// A guard is not `Clone`; use an `Arc` to share it. It can be moved between tasks and threads, and dropped anywhere,
 /// even outside a runtime. Dropping it deletes its znode in the background.
 ///
 /// ```compile_fail,E0599
-/// fn duplicate(held: menagerie_recipes::Held) -> [menagerie_recipes::Held; 2] {
+/// fn duplicate(held: menagerie_recipes::HeldResource) -> [menagerie_recipes::HeldResource; 2] {
 ///     [held.clone(), held] // error: a hold has exactly one owner
 /// }
 /// ```
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Held, Lock, LossReason};
-/// fn describe(held: &Held) -> String {
+/// use menagerie_recipes::{HeldResource, Lock, LossReason};
+/// fn describe(held: &HeldResource) -> String {
 ///     format!("{} with token {}, valid: {}", held.path(), held.token(), held.is_valid())
 /// }
 /// let guard = Lock::acquire("/lock").on(&client).await?;
@@ -73,31 +74,31 @@ impl HoldOptions {
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Held {
+pub struct HeldResource {
     client: Client,
     path: String,
     /// Further znodes that are part of this hold. Losing any of them loses the whole hold.
     others: Vec<String>,
     token: FencingToken,
     hold_options: HoldOptions,
-    cleanup: Cleanup,
+    cleanup: CleanupGuard,
     monitor: LossMonitor,
-    auto_revoke: Option<AutoRelease>,
+    auto_revoke: Option<AutoReleaseHandle>,
     /// The end of the lease, and the task that releases the hold at that time.
-    lease: Option<(Instant, AutoRelease)>,
+    lease: Option<(Instant, AutoReleaseHandle)>,
     _hold_timer: HoldTimer,
     _registration: Option<reentry::HeldLockRegistration>,
 }
 
-impl Held {
+impl HeldResource {
     pub(crate) fn new(
         client: Client,
         node: OwnedNode,
         node_loss: NodeLossFuture,
-        cleanup: Cleanup,
+        cleanup: CleanupGuard,
         hold_options: HoldOptions,
     ) -> Self {
-        Held::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
+        HeldResource::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
     }
 
     /// Creates a hold of several znodes, identified by `node`. `node_loss` must resolve when any of them is lost.
@@ -106,7 +107,7 @@ impl Held {
         client: Client,
         (node, others): (OwnedNode, Vec<String>),
         node_loss: NodeLossFuture,
-        cleanup: Cleanup,
+        cleanup: CleanupGuard,
         hold_options: HoldOptions,
     ) -> Self {
         let span = hold_span(&node);
@@ -121,7 +122,7 @@ impl Held {
         );
         let (path, token) = (node.path, node.czxid.into());
         let registration = reentry::HeldLockRegistration::register(&client, hold_options.recipe, &path);
-        let mut held = Held {
+        let mut held = HeldResource {
             client,
             path,
             others,
@@ -152,8 +153,8 @@ impl Held {
         self
     }
 
-    /// Ends the hold without deleting its znode. The caller takes over the `Cleanup` that would delete it.
-    pub(crate) fn into_parts(self) -> (Client, Cleanup) {
+    /// Ends the hold without deleting its znode. The caller takes over the `CleanupGuard` that would delete it.
+    pub(crate) fn into_parts(self) -> (Client, CleanupGuard) {
         (self.client, self.cleanup)
     }
 
@@ -167,7 +168,9 @@ impl Held {
         &self.client
     }
 
-    /// Returns the fencing token, which is higher than the token of every earlier holder.
+    /// Returns the fencing token, which is higher than the token of every earlier exclusive holder.
+    ///
+    /// Reclaiming a durable lock and downgrading a write lock keep the existing token.
     pub fn token(&self) -> FencingToken {
         self.token
     }
@@ -178,12 +181,12 @@ impl Held {
     ///
     /// - the session ends;
     /// - another client deletes the znode;
-    /// - [`Held::valid_until`] passes;
+    /// - [`HeldResource::valid_until`] passes;
     /// - the connection drops, depending on the [`LossPolicy`];
     /// - the lease or the revocation grace period runs out;
     /// - the guard is released or dropped.
     ///
-    /// A lost guard stays lost, even if the connection recovers. Only a `Leadership` can be regained.
+    /// A lost guard stays lost, even if the connection recovers. Only a `LeadershipGuard` can be regained.
     pub fn lost(&self) -> LossSignal {
         self.monitor.lost()
     }
@@ -191,7 +194,7 @@ impl Held {
     /// Returns `true` if the guard is still held, as far as the client knows.
     ///
     /// The guard may be lost right after this returns. To protect a write, use `fenced()` for znodes and the
-    /// [token](Held::token) for external resources.
+    /// [token](HeldResource::token) for external resources.
     pub fn is_valid(&self) -> bool {
         self.monitor.loss().is_none() && self.valid_until().is_some_and(|deadline| Instant::now() < deadline)
     }
@@ -199,23 +202,23 @@ impl Held {
     /// Returns the time until which the session stays alive even if no server responds again.
     ///
     /// This is the send time of the last acknowledged request, plus 90% of the negotiated session timeout, on the
-    /// monotonic clock. Every acknowledged ping extends it.
+    /// monotonic clock. Every acknowledged ping extends it. Returns `None` once the session has ended.
     ///
     /// The session cannot expire and let another client take over before this time, with one exception. A server that
     /// is partitioned from its ensemble keeps answering pings while the leader may expire the session. The session can
     /// then expire early by at most `syncLimit` × `tickTime` plus a third of the session timeout; see
     /// [`Client::valid_until`](menagerie_core::client::Client::valid_until). If two holders must never overlap even
-    /// then, use the [token](Held::token) or `fenced()`.
+    /// then, use the [token](HeldResource::token) or `fenced()`.
     pub fn valid_until(&self) -> Option<Instant> {
         valid_until(&self.client)
     }
 
     /// Waits until another client asks this holder to release. Returns immediately if a request is already pending.
     ///
-    /// Requests come from `request_revoke` on a [lock](crate::lock::BoundLock::request_revoke), [read-write
-    /// lock](crate::rw_lock::BoundRwLock::request_revoke), [semaphore](crate::semaphore::Semaphore::request_revoke) or
-    /// [election](crate::election::BoundElection::request_revoke), or from Curator's `Revoker`. The holder may ignore a
-    /// request, unless it set the `revoke_after` option.
+    /// Requests come from `request_revoke` on a [lock](crate::lock::LockHandle::request_revoke), [read-write
+    /// lock](crate::rw_lock::RwLockHandle::request_revoke), [semaphore](crate::semaphore::Semaphore::request_revoke) or
+    /// [election](crate::election::ElectionHandle::request_revoke), or from Curator's `Revoker`. The holder may ignore
+    /// a request, unless it set the `revoke_after` option.
     ///
     /// # Errors
     /// [`Error::Lost`] or [`Error::SessionExpired`] if the guard is lost first.
@@ -251,14 +254,15 @@ impl Held {
     }
 
     /// Starts a multi that is applied only if all znodes of this hold exist.
-    pub(crate) fn fenced(&self) -> Fenced {
-        Fenced::new(&self.client, self.paths())
+    pub(crate) fn fenced(&self) -> FencedMulti {
+        FencedMulti::new(&self.client, self.paths())
     }
 
     /// Tries to restore the hold after a possible loss, such as a disconnect.
     ///
     /// If the session and the znode still exist, no other client has held the resource in the meantime, and the hold
-    /// continues with the same token. Futures from earlier calls to [`lost`](Held::lost) stay resolved. Cancel safe.
+    /// continues with the same token. Futures from earlier calls to [`lost`](HeldResource::lost) stay resolved. Cancel
+    /// safe.
     ///
     /// # Errors
     /// If the hold is permanently lost: [`Error::Lost`], [`Error::SessionExpired`], or the error of a closed client.
@@ -303,7 +307,7 @@ impl Held {
     ///   so long that it may be.
     /// - [`Error::Client`] if the server rejects the delete.
     pub(crate) fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let Held { client, path, cleanup, monitor, .. } = self;
+        let HeldResource { client, path, cleanup, monitor, .. } = self;
         // The reason to report if the znode turns out to be missing.
         let is_auto_release = |loss: &LossReason| matches!(loss, LossReason::Revoked | LossReason::LeaseEnded);
         let reason_if_missing = monitor.loss().filter(is_auto_release).unwrap_or(LossReason::NodeDeleted);
@@ -313,9 +317,9 @@ impl Held {
             let removal = removed.await?;
             drop(client);
             match removal {
-                Removal::Removed => Ok(()),
-                Removal::Missing => Err(Error::lost(path, reason_if_missing)),
-                Removal::Unconfirmed => Err(Error::lost(path, LossReason::DeadlinePassed)),
+                CleanupOutcome::Removed => Ok(()),
+                CleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
+                CleanupOutcome::Unconfirmed => Err(Error::lost(path, LossReason::DeadlinePassed)),
             }
         }
     }
@@ -324,7 +328,7 @@ impl Held {
     /// is called. The future returns the result of the delete.
     pub(crate) fn force_release(&self, loss: LossReason) -> impl Future<Output = CleanupResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
-        Cleanup::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish()
+        CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish()
     }
 
     /// Ends a hold whose znode the caller has already deleted in a multi, so that no cleanup is needed.

@@ -32,14 +32,16 @@ pub enum LossPolicy {
     #[default]
     Suspended,
     /// The guard is lost when the session has expired, or may have because
-    /// [`Held::valid_until`](crate::Held::valid_until) has passed. Work continues through short outages.
+    /// [`HeldResource::valid_until`](crate::HeldResource::valid_until) has passed. Work continues through short
+    /// outages.
     Expired,
 }
 
 /// [`valid_until`] subtracts the session timeout divided by this, to allow for clock drift and scheduling delays.
 const MARGIN_DIVISOR: u32 = 10;
 
-/// Returns the time until which the session is known to be alive, or `None` before the first connection.
+/// Returns the time until which the session is known to be alive, or `None` before a session is established and after
+/// it has ended.
 ///
 /// This is the send time of the last acknowledged request, plus the negotiated timeout, minus a safety margin. The
 /// server counts from the arrival of the same request, which is later. The bound may not hold if the server is
@@ -115,9 +117,9 @@ pub(crate) struct OwnedNode {
 /// A pending `getData` request that sets a watch on an owned znode.
 pub(crate) type OwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
 
-/// Resolves when `node` is deleted or the session ends.
-pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, own: OwnedNodeRead) -> LossReason {
-    let read = own.await;
+/// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
+pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: OwnedNodeRead) -> LossReason {
+    let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
 
@@ -145,26 +147,26 @@ async fn node_loss_after_read(
                 return LossReason::SessionClosed;
             }
         }
-        let Some(own) = client.upgrade().map(|client| client.get_data_and_watch(&node.path)) else {
+        let Some(read_call) = client.upgrade().map(|client| client.get_data_and_watch(&node.path)) else {
             return LossReason::SessionClosed;
         };
-        read = own.await;
+        read = read_call.await;
     }
 }
 
 /// Returns a future that resolves when `node` is lost. Sends the read that sets the watch immediately.
 pub(crate) fn watch_node(client: &Client, node: &OwnedNode) -> NodeLossFuture {
-    let own = client.get_data_and_watch(&node.path);
-    Box::pin(node_loss(client.downgrade(), node.clone(), own))
+    let read_call = client.get_data_and_watch(&node.path);
+    Box::pin(node_loss(client.downgrade(), node.clone(), read_call))
 }
 
 /// Like [`watch_node`], but sets the watch only when first polled. A short-lived queue entry then needs no watch.
 pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedNode) -> NodeLossFuture {
     let (client, node) = (client.downgrade(), node.clone());
     Box::pin(async move {
-        let own = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
-        match own {
-            Some(own) => node_loss(client, node, own).await,
+        let read_call = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
+        match read_call {
+            Some(read_call) => node_loss(client, node, read_call).await,
             None => LossReason::SessionClosed,
         }
     })

@@ -9,8 +9,8 @@ use menagerie_core::wire::path;
 use tokio::task;
 use tracing::warn;
 
-/// The only recipe that is checked. Different tasks may share a session and wait for each other, so the check is per
-/// task.
+/// The name of the only recipe that is checked for reentry. The check is per task, because different tasks may share a
+/// session and wait for each other.
 const RECIPE: &str = "lock";
 
 /// The locks that one session holds, as pairs of the server path (including any chroot) and the acquiring task.

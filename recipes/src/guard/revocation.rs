@@ -14,7 +14,7 @@ use super::owner::OwnerHeader;
 use super::revocation_request::{self, RevocationRequest};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::protected::call_weak;
 
 /// Waits until a revocation request is written to any of `paths`.
@@ -70,7 +70,7 @@ async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationReq
 ///
 /// A loss does not cancel the task, because a disconnected holder may reconnect and still own the znode.
 #[derive(Debug)]
-pub(crate) struct AutoRelease {
+pub(crate) struct AutoReleaseHandle {
     _cancel: oneshot::Sender<()>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn release_on_request(
     paths: Vec<String>,
     after: Duration,
     notifier: LossNotifier,
-) -> AutoRelease {
+) -> AutoReleaseHandle {
     let (weak, watched_paths) = (client.downgrade(), paths.clone());
     release_when(client, paths, notifier, async move {
         let paths: Vec<_> = watched_paths.iter().map(String::as_str).collect();
@@ -92,7 +92,12 @@ pub(crate) fn release_on_request(
 }
 
 /// Releases a hold at time `end`, in the same way as [`release_on_request`].
-pub(crate) fn release_at(client: &Client, paths: Vec<String>, end: Instant, notifier: LossNotifier) -> AutoRelease {
+pub(crate) fn release_at(
+    client: &Client,
+    paths: Vec<String>,
+    end: Instant,
+    notifier: LossNotifier,
+) -> AutoReleaseHandle {
     release_when(client, paths, notifier, async move {
         tokio::time::sleep_until(end).await;
         Some(LossReason::LeaseEnded)
@@ -105,7 +110,7 @@ fn release_when(
     paths: Vec<String>,
     notifier: LossNotifier,
     due: impl Future<Output = Option<LossReason>> + Send + 'static,
-) -> AutoRelease {
+) -> AutoReleaseHandle {
     let weak = client.downgrade();
     let (cancel, cancelled) = oneshot::channel::<()>();
     client.spawn(async move {
@@ -117,8 +122,8 @@ fn release_when(
         let (Some(loss), Some(client)) = (loss, weak.upgrade()) else { return };
         notifier.notify(loss);
         for path in paths {
-            drop(Cleanup::arm(&client, CleanupTarget::Unique(path)));
+            drop(CleanupGuard::arm(&client, CleanupTarget::Unique(path)));
         }
     });
-    AutoRelease { _cancel: cancel }
+    AutoReleaseHandle { _cancel: cancel }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 const REVOKE_MARKER: &str = "__REVOKE__";
 
 /// A request from another client that the holder release its guard. Returned by
-/// [`Held::revocation`](crate::Held::revocation).
+/// [`HeldResource::revocation`](crate::HeldResource::revocation).
 ///
 /// ```
 /// # use menagerie_recipes::Lock;

@@ -9,7 +9,7 @@ use tracing::{Instrument, debug_span};
 use super::LockGuard;
 use crate::common::error::Error;
 use crate::guard::held::with;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::ticket::Ticket;
 
@@ -27,30 +27,30 @@ use crate::wait_queue::ticket::Ticket;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the lock is not acquired until this is awaited"]
-pub struct Acquire {
+pub struct LockBuilder {
     pub(super) options: AcquireOptions,
-    pub(super) naming: Naming,
+    pub(super) naming: LockNaming,
     /// The owner's name if the lock is durable.
     pub(super) owner: Option<String>,
 }
 
-impl Acquire {
+impl LockBuilder {
     options!();
 
     with!(LockGuard, LockGuard::release);
 
-    pub(super) fn new(client: Option<Client>, path: String, naming: Naming) -> Self {
-        Acquire::with_options(AcquireOptions::new(client, path, "lock"), naming)
+    pub(super) fn new(client: Option<Client>, path: String, naming: LockNaming) -> Self {
+        LockBuilder::with_options(AcquireOptions::new(client, path, "lock"), naming)
     }
 
-    pub(super) fn with_options(options: AcquireOptions, naming: Naming) -> Self {
-        Acquire { options, naming, owner: None }
+    pub(super) fn with_options(options: AcquireOptions, naming: LockNaming) -> Self {
+        LockBuilder { options, naming, owner: None }
     }
 
-    /// Sets the naming scheme for the lock's znodes. Defaults to [`Naming::Curator`].
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`LockNaming::Curator`].
     ///
     /// All users of a lock must use the same scheme.
-    pub fn naming(mut self, naming: Naming) -> Self {
+    pub fn naming(mut self, naming: LockNaming) -> Self {
         self.naming = naming;
         self
     }
@@ -97,7 +97,7 @@ impl Acquire {
     }
 }
 
-impl IntoFuture for Acquire {
+impl IntoFuture for LockBuilder {
     type Output = Result<LockGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

@@ -4,7 +4,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tracing::debug;
 
-use super::{Acquire, LockGuard};
+use super::{LockBuilder, LockGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
@@ -14,13 +14,13 @@ use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::list;
 use crate::wait_queue::queue::QueueEntry;
-use crate::wait_queue::replacement::Replacement;
+use crate::wait_queue::replacement::ReplacementNode;
 
-impl Acquire {
+impl LockBuilder {
     /// Makes the lock durable: `owner` keeps the lock, or its position in the queue, even after the session ends.
     ///
-    /// If the process dies, it can get the lock back with [`Acquire::reclaim`] after a restart. Until it releases the
-    /// lock, no other process can acquire it, however long that takes.
+    /// If the process dies, it can get the lock back with [`LockBuilder::reclaim`] after a restart. Until it releases
+    /// the lock, no other process can acquire it, however long that takes.
     ///
     /// When the session ends, the guard reports a loss but its znode remains. Dropping the guard while the session is
     /// alive releases the lock.
@@ -48,14 +48,14 @@ impl Acquire {
         self
     }
 
-    /// Recovers the owner's [durable](Acquire::durable) lock, or its position in the queue, and waits for the lock.
+    /// Recovers the owner's [durable](LockBuilder::durable) lock, or its position in the queue, and waits for the lock.
     ///
     /// Returns `None` if the owner is neither holding nor waiting for the lock. The timeout applies to the whole call.
     ///
     /// The owner's znode is replaced by a new one at the same queue position. If the owner's previous process is still
-    /// alive, its guard reports a loss and its [fenced](LockGuard::fenced) writes fail. The [token](crate::Held::token)
-    /// does not change, because the waiters already have higher tokens. External resources therefore cannot distinguish
-    /// the two processes.
+    /// alive, its guard reports a loss and its [fenced](LockGuard::fenced) writes fail. The
+    /// [token](crate::HeldResource::token) does not change, because the waiters already have higher tokens. External
+    /// resources therefore cannot distinguish the two processes.
     ///
     /// # Errors
     /// [`Error::Invalid`] if no owner was set with `durable`.
@@ -84,7 +84,7 @@ impl Acquire {
             };
             let name =
                 self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));
-            let replacement = Replacement::new(&client, &directory, &name, CreateMode::Persistent);
+            let replacement = ReplacementNode::new(&client, &directory, &name, CreateMode::Persistent);
             let header = OwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
             let data = OwnerHeader::encode(Some(&header), &payload);
             let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Any);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 
 use crate::common::error::Error;
-use crate::guard::held::{Held, HoldOptions, with};
-use crate::reliable_write::parents::Parents;
+use crate::guard::held::{HeldResource, HoldOptions, with};
+use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
 use crate::wait_queue::exclusive::ExclusiveClaim;
@@ -21,60 +21,60 @@ use crate::wait_queue::exclusive::ExclusiveClaim;
 /// * **Cost.** Every release wakes all waiters, although only one can proceed (the herd effect). Prefer
 ///   [`Lock`](super::Lock), which wakes only one. This type exists for teaching, and to measure the herd effect.
 /// * **Failures and cancel safety.** The same as for [`Lock`](super::Lock).
-/// * **Fencing.** Only [`Held::token`]. All holders use the same znode path, so checking that path in a multi does not
-///   prove which process holds the lock.
+/// * **Fencing.** Only [`HeldResource::token`]. All holders use the same znode path, so checking that path in a multi
+///   does not prove which process holds the lock.
 ///
-/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](Exclusive::on).
+/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](ExclusiveLock::on).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::lock::Exclusive;
-/// let guard = Exclusive::at("/lock").on(&client).acquire().await?;
+/// use menagerie_recipes::lock::ExclusiveLock;
+/// let guard = ExclusiveLock::at("/lock").on(&client).acquire().await?;
 /// assert!(client.exists("/lock").await?.is_some());
 /// guard.release().await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct Exclusive {
+pub struct ExclusiveLock {
     client: Option<Client>,
     path: String,
 }
 
-impl Exclusive {
+impl ExclusiveLock {
     /// Returns a reusable handle for the lock whose znode is `path`.
     pub fn at(path: impl Into<String>) -> Self {
-        Exclusive { client: None, path: path.into() }
+        ExclusiveLock { client: None, path: path.into() }
     }
 
     on_client!(client);
 
     /// Acquires the lock. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire(&self) -> AcquireExclusive {
-        AcquireExclusive { lock: self.clone(), timeout: None, payload: Bytes::new() }
+    pub fn acquire(&self) -> ExclusiveLockBuilder {
+        ExclusiveLockBuilder { lock: self.clone(), timeout: None, payload: Bytes::new() }
     }
 }
 
-/// A builder for acquiring an `Exclusive` lock. Await it to wait for the lock and get a guard.
+/// A builder for acquiring an `ExclusiveLock`. Await it to wait for the lock and get a guard.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::lock::Exclusive;
-/// let acquire = Exclusive::at("/master").on(&client).acquire().payload("host-7");
+/// use menagerie_recipes::lock::ExclusiveLock;
+/// let acquire = ExclusiveLock::at("/master").on(&client).acquire().payload("host-7");
 /// let guard = acquire.timeout(Duration::from_secs(60)).await?;
 /// assert!(client.get_data(guard.path()).await?.0.starts_with(b"host-7"));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the lock is not acquired until this is awaited"]
-pub struct AcquireExclusive {
-    lock: Exclusive,
+pub struct ExclusiveLockBuilder {
+    lock: ExclusiveLock,
     timeout: Option<Duration>,
     payload: Bytes,
 }
 
-impl AcquireExclusive {
-    with!(ExclusiveGuard, ExclusiveGuard::release);
+impl ExclusiveLockBuilder {
+    with!(ExclusiveLockGuard, ExclusiveLockGuard::release);
 
     on_client!(lock.client);
 
@@ -92,17 +92,17 @@ impl AcquireExclusive {
         self
     }
 
-    async fn wait(self) -> Result<ExclusiveGuard, Error> {
-        let AcquireExclusive { lock: Exclusive { client, path }, payload, .. } = self;
+    async fn wait(self) -> Result<ExclusiveLockGuard, Error> {
+        let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
         let client = ambient::resolve(client, &path).await?;
-        let claim = ExclusiveClaim { client, path, payload, parents: Parents::default(), counter_path: None };
+        let claim = ExclusiveClaim { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
         let acquired = claim.acquire(HoldOptions::new("exclusive_lock")).await?;
-        Ok(ExclusiveGuard { held: acquired.held })
+        Ok(ExclusiveLockGuard { held: acquired.held })
     }
 }
 
-impl IntoFuture for AcquireExclusive {
-    type Output = Result<ExclusiveGuard, Error>;
+impl IntoFuture for ExclusiveLockBuilder {
+    type Output = Result<ExclusiveLockGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Waits for the lock.
@@ -115,15 +115,15 @@ impl IntoFuture for AcquireExclusive {
     }
 }
 
-/// A guard that holds an [`Exclusive`] lock. It dereferences to [`Held`].
+/// A guard that holds an [`ExclusiveLock`]. It dereferences to [`HeldResource`].
 ///
 /// Dropping the guard releases the lock in the background.
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::lock::Exclusive;
-/// let guard = Exclusive::at("/master").on(&client).acquire().await?;
+/// use menagerie_recipes::lock::ExclusiveLock;
+/// let guard = ExclusiveLock::at("/master").on(&client).acquire().await?;
 /// // The work is cancelled if the lock is lost.
 /// guard.run(async { client.create("/report", "", CreateMode::Persistent).await }).await?;
 /// guard.release().await?;
@@ -132,21 +132,21 @@ impl IntoFuture for AcquireExclusive {
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
-pub struct ExclusiveGuard {
-    held: Held,
+pub struct ExclusiveLockGuard {
+    held: HeldResource,
 }
 
-impl ExclusiveGuard {
+impl ExclusiveLockGuard {
     /// Releases the lock, and waits until its znode is deleted. See [`LockGuard::release`](super::LockGuard::release).
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }
 }
 
-impl Deref for ExclusiveGuard {
-    type Target = Held;
+impl Deref for ExclusiveLockGuard {
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }

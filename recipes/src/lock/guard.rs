@@ -3,15 +3,15 @@
 use std::ops::Deref;
 
 use crate::common::error::Error;
-use crate::guard::fence::Fenced;
-use crate::guard::held::Held;
+use crate::guard::fence::FencedMulti;
+use crate::guard::held::HeldResource;
 
 /// A guard that holds a `Lock`.
 ///
 /// Dropping the guard releases the lock in the background. Use [`LockGuard::release`] to wait for the result.
 ///
-/// The guard dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid),
-/// [`token`](Held::token) and [`run`](Held::run).
+/// The guard dereferences to [`HeldResource`], which provides [`lost`](HeldResource::lost),
+/// [`is_valid`](HeldResource::is_valid), [`token`](HeldResource::token) and [`run`](HeldResource::run).
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -27,11 +27,11 @@ use crate::guard::held::Held;
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard {
-    held: Held,
+    held: HeldResource,
 }
 
 impl LockGuard {
-    pub(super) fn new(held: Held) -> Self {
+    pub(super) fn new(held: HeldResource) -> Self {
         LockGuard { held }
     }
 
@@ -58,15 +58,15 @@ impl LockGuard {
     /// guard.fenced().set_data("/balance", "90", Version::Any).commit().await?;
     /// # Ok(()) });
     /// ```
-    pub fn fenced(&self) -> Fenced {
+    pub fn fenced(&self) -> FencedMulti {
         self.held.fenced()
     }
 }
 
 impl Deref for LockGuard {
-    type Target = Held;
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }

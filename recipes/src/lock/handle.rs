@@ -2,28 +2,29 @@
 
 use menagerie_core::client::Client;
 
-use super::{Acquire, AcquireAll, LockGuard};
+use super::{LockBuilder, LockGuard, MultiLockBuilder};
 use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationFormat;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
-use crate::wait_queue::contenders::{Contender, Contenders, list, watch_contenders};
+use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
 use crate::wait_queue::ticket::Ticket;
 
 /// A fair, distributed mutual exclusion lock. Processes acquire it one at a time, in the order in which they asked.
 ///
 /// * **Guarantee.** While a guard is valid, no other contender for the same path holds one.
-///   [`Held::valid_until`](crate::Held::valid_until) describes the only exception. Each contender is an ephemeral
-///   sequential znode that watches only its predecessor, so a release wakes exactly one waiter.
+///   [`HeldResource::valid_until`](crate::HeldResource::valid_until) describes the only exception. Each contender is an
+///   ephemeral sequential znode that watches only its predecessor, so a release wakes exactly one waiter.
 /// * **Failures.** If the holder dies, the lock is released when its session expires. A disconnected holder is notified
-///   through [`Held::lost`](crate::Held::lost) before that, with the same exception. A new session does not get the
-///   lock back, unless the lock is [durable](Acquire::durable) and its owner reclaims it.
-/// * **Fencing.** Use [`LockGuard::fenced`] for writes to znodes, and [`Held::token`](crate::Held::token) for external
-///   resources.
-/// * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind.
+///   through [`HeldResource::lost`](crate::HeldResource::lost) before that, with the same exception. A new session does
+///   not get the lock back, unless the lock is [durable](LockBuilder::durable) and its owner reclaims it.
+/// * **Fencing.** Use [`LockGuard::fenced`] for writes to znodes, and
+///   [`HeldResource::token`](crate::HeldResource::token) for external resources.
+/// * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a
+///   durable lock, whose znode stays if its session has ended or a `reclaim` is cancelled.
 /// * **Layout.** Contenders are named `<path>/_c_<uuid>-lock-<sequence>`, as in Apache Curator's `InterProcessMutex`.
-///   To share a lock with Kazoo's `Lock`, use [`Acquire::naming`].
+///   To share a lock with Kazoo's `Lock`, use [`LockBuilder::naming`].
 /// * **Testing.** See [the module](super).
 ///
 /// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
@@ -45,7 +46,7 @@ impl Lock {
     /// Acquires the lock at `path`. Contenders are created as children of that znode.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire(path: impl Into<String>) -> Acquire {
+    pub fn acquire(path: impl Into<String>) -> LockBuilder {
         Lock::at(path).acquire()
     }
 
@@ -65,27 +66,27 @@ impl Lock {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundLock {
-        BoundLock { client: None, path: path.into(), naming: Naming::default() }
+    pub fn at(path: impl Into<String>) -> LockHandle {
+        LockHandle { client: None, path: path.into(), naming: LockNaming::default() }
     }
 
     /// Acquires the locks at all of `paths`, or none of them. Duplicate paths are ignored.
-    pub fn acquire_all(paths: impl IntoIterator<Item = impl Into<String>>) -> AcquireAll {
-        AcquireAll::new(paths)
+    pub fn acquire_all(paths: impl IntoIterator<Item = impl Into<String>>) -> MultiLockBuilder {
+        MultiLockBuilder::new(paths)
     }
 
-    /// Asks the current holder to release the lock. See [`BoundLock::request_revoke`].
-    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Option<Contender>, Error> {
+    /// Asks the current holder to release the lock. See [`LockHandle::request_revoke`].
+    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Option<ContenderInfo>, Error> {
         Lock::at(path).request_revoke(reason).await
     }
 
-    /// Returns a stream of the contender list at `path`. See [`BoundLock::watch_contenders`].
-    pub async fn watch_contenders(path: impl Into<String>) -> Result<Contenders, Error> {
+    /// Returns a stream of the contender list at `path`. See [`LockHandle::watch_contenders`].
+    pub async fn watch_contenders(path: impl Into<String>) -> Result<ContenderStream, Error> {
         Lock::at(path).watch_contenders().await
     }
 
-    /// Lists the holder and the waiters of the lock at `path`. See [`BoundLock::contenders`].
-    pub async fn contenders(path: impl Into<String>) -> Result<Vec<Contender>, Error> {
+    /// Lists the holder and the waiters of the lock at `path`. See [`LockHandle::contenders`].
+    pub async fn contenders(path: impl Into<String>) -> Result<Vec<ContenderInfo>, Error> {
         Lock::at(path).contenders().await
     }
 }
@@ -106,39 +107,39 @@ impl Lock {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundLock {
+pub struct LockHandle {
     client: Option<Client>,
     path: String,
-    naming: Naming,
+    naming: LockNaming,
 }
 
-impl BoundLock {
+impl LockHandle {
     on_client!(client);
 
-    /// Sets the naming scheme for all calls through this handle. Defaults to [`Naming::Curator`].
+    /// Sets the naming scheme for all calls through this handle. Defaults to [`LockNaming::Curator`].
     ///
     /// All users of a lock must use the same scheme.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::{Lock, Naming};
-    /// let lock = Lock::at("/lock").on(&client).naming(Naming::Kazoo);
+    /// use menagerie_recipes::{Lock, LockNaming};
+    /// let lock = Lock::at("/lock").on(&client).naming(LockNaming::Kazoo);
     /// let guard = lock.acquire().await?;
     /// let holder = lock.request_revoke("maintenance").await?.ok_or("no holder")?;
     /// assert_eq!(holder.path, guard.path());
     /// # Ok(()) });
     /// ```
-    pub fn naming(mut self, naming: Naming) -> Self {
+    pub fn naming(mut self, naming: LockNaming) -> Self {
         self.naming = naming;
         self
     }
 
     /// Acquires the lock. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire(&self) -> Acquire {
-        Acquire::new(self.client.clone(), self.path.clone(), self.naming.clone())
+    pub fn acquire(&self) -> LockBuilder {
+        LockBuilder::new(self.client.clone(), self.path.clone(), self.naming.clone())
     }
 
-    /// Acquires the lock, runs `work`, and releases the lock. See [`Acquire::with`].
+    /// Acquires the lock, runs `work`, and releases the lock. See [`LockBuilder::with`].
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |_| {
@@ -156,18 +157,18 @@ impl BoundLock {
         self.acquire().with(work).await
     }
 
-    /// Acquires the lock if it is free, without waiting. See [`Acquire::try_acquire`].
+    /// Acquires the lock if it is free, without waiting. See [`LockBuilder::try_acquire`].
     pub async fn try_acquire(&self) -> Result<Option<LockGuard>, Error> {
         self.acquire().try_acquire().await
     }
 
-    /// Joins the wait queue, and returns a ticket without waiting for the lock. See [`Acquire::enqueue`].
+    /// Joins the wait queue, and returns a ticket without waiting for the lock. See [`LockBuilder::enqueue`].
     pub async fn enqueue(&self) -> Result<Ticket<LockGuard>, Error> {
         self.acquire().enqueue().await
     }
 
     /// Lists the lock's contenders in queue order, starting with the holder. Does not join the queue.
-    pub async fn contenders(&self) -> Result<Vec<Contender>, Error> {
+    pub async fn contenders(&self) -> Result<Vec<ContenderInfo>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         list(&client, &self.path, &self.naming).await
     }
@@ -187,24 +188,24 @@ impl BoundLock {
     /// assert_eq!(updates.next().await.ok_or("stream ended")??[0].path, guard.path());
     /// # Ok(()) });
     /// ```
-    pub async fn watch_contenders(&self) -> Result<Contenders, Error> {
+    pub async fn watch_contenders(&self) -> Result<ContenderStream, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         Ok(watch_contenders(client, self.path.clone(), self.naming.clone()))
     }
 
-    /// Recovers the durable lock of `owner`, for example after a restart. See [`Acquire::reclaim`].
+    /// Recovers the durable lock of `owner`, for example after a restart. See [`LockBuilder::reclaim`].
     pub async fn reclaim(&self, owner: impl Into<String>) -> Result<Option<LockGuard>, Error> {
         self.acquire().durable(owner).reclaim().await
     }
 
     /// Asks the current holder to release the lock. Returns that holder, or `None` if the lock is free.
     ///
-    /// The holder receives the request through [`Held::revocation`](crate::Held::revocation), and may ignore it unless
-    /// it set [`Acquire::revoke_after`]. The request overwrites the holder's payload.
+    /// The holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
+    /// ignore it unless it set [`LockBuilder::revoke_after`]. The request overwrites the holder's payload.
     ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.
-    pub async fn request_revoke(&self, reason: &str) -> Result<Option<Contender>, Error> {
+    pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         request_first(&client, &self.path, &self.naming, RevocationFormat::Replace, reason).await
     }

@@ -6,12 +6,12 @@ use std::pin::Pin;
 use futures_util::future::select_all;
 use tracing::{Instrument, debug, debug_span};
 
-use super::{Acquire, LockGuard};
+use super::{LockBuilder, LockGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
-use crate::guard::fence::Fenced;
+use crate::guard::fence::FencedMulti;
 use crate::guard::held::with;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
 use crate::wait_queue::builder::{AcquireOptions, options};
 
@@ -29,16 +29,16 @@ use crate::wait_queue::builder::{AcquireOptions, options};
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the locks are not acquired until this is awaited"]
-pub struct AcquireAll {
+pub struct MultiLockBuilder {
     /// The options for every lock. `options.path` is used only in messages.
     options: AcquireOptions,
     /// The lock paths, in acquisition order.
     paths: Vec<String>,
-    naming: Naming,
+    naming: LockNaming,
 }
 
-impl AcquireAll {
-    with!(LockGuards, LockGuards::release);
+impl MultiLockBuilder {
+    with!(MultiLockGuard, MultiLockGuard::release);
 
     options!();
 
@@ -47,18 +47,22 @@ impl AcquireAll {
         // Every process acquires locks in sorted order, which rules out circular waits.
         paths.sort_unstable();
         paths.dedup();
-        AcquireAll { options: AcquireOptions::new(None, paths.join(", "), "lock"), paths, naming: Naming::default() }
+        MultiLockBuilder {
+            options: AcquireOptions::new(None, paths.join(", "), "lock"),
+            paths,
+            naming: LockNaming::default(),
+        }
     }
 
-    /// Sets the naming scheme for the locks' znodes. Defaults to [`Naming::Curator`].
+    /// Sets the naming scheme for the locks' znodes. Defaults to [`LockNaming::Curator`].
     ///
     /// All users of a lock must use the same scheme.
-    pub fn naming(mut self, naming: Naming) -> Self {
+    pub fn naming(mut self, naming: LockNaming) -> Self {
         self.naming = naming;
         self
     }
 
-    async fn wait(mut self) -> Result<LockGuards, Error> {
+    async fn wait(mut self) -> Result<MultiLockGuard, Error> {
         if self.paths.is_empty() {
             return Err(Error::Invalid("`acquire_all` needs at least one path".to_owned()));
         }
@@ -76,11 +80,11 @@ impl AcquireAll {
 
     /// Acquires the locks in order. If one is lost before all are held, releases the rest and returns `None`, because
     /// the new holder of the lost lock may be waiting for them.
-    async fn acquire_in_order(&self) -> Result<Option<LockGuards>, Error> {
-        let mut held = LockGuards { guards: Vec::with_capacity(self.paths.len()) };
+    async fn acquire_in_order(&self) -> Result<Option<MultiLockGuard>, Error> {
+        let mut held = MultiLockGuard { guards: Vec::with_capacity(self.paths.len()) };
         for path in &self.paths {
             let options = AcquireOptions { path: path.clone(), ..self.options.clone() };
-            let next = Acquire::with_options(options, self.naming.clone()).wait();
+            let next = LockBuilder::with_options(options, self.naming.clone()).wait();
             let guard = if held.is_empty() {
                 next.await?
             } else {
@@ -99,8 +103,8 @@ impl AcquireAll {
     }
 }
 
-impl IntoFuture for AcquireAll {
-    type Output = Result<LockGuards, Error>;
+impl IntoFuture for MultiLockBuilder {
+    type Output = Result<MultiLockGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Acquires the locks one at a time, in path order. The timeout covers all of them.
@@ -130,11 +134,11 @@ impl IntoFuture for AcquireAll {
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the guards releases the locks"]
-pub struct LockGuards {
+pub struct MultiLockGuard {
     guards: Vec<LockGuard>,
 }
 
-impl LockGuards {
+impl MultiLockGuard {
     /// Releases the locks one at a time, in reverse order, and waits until all are released.
     ///
     /// # Errors
@@ -150,14 +154,15 @@ impl LockGuards {
         outcome
     }
 
-    /// Returns a future that resolves when any of the locks is lost. See [`Held::lost`](crate::Held::lost).
+    /// Returns a future that resolves when any of the locks is lost. See
+    /// [`HeldResource::lost`](crate::HeldResource::lost).
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + Sync + use<> {
         let first = select_all(self.guards.iter().map(|guard| guard.lost()));
         async move { first.await.0 }
     }
 
     /// Returns `true` if all locks are still held, as far as the client knows. See
-    /// [`Held::is_valid`](crate::Held::is_valid).
+    /// [`HeldResource::is_valid`](crate::HeldResource::is_valid).
     pub fn is_valid(&self) -> bool {
         self.guards.iter().all(|guard| guard.is_valid())
     }
@@ -168,13 +173,13 @@ impl LockGuards {
     }
 
     /// Starts a multi that is applied only if all locks are still held.
-    pub fn fenced(&self) -> Fenced {
-        // `guards` is never empty, because `AcquireAll` rejects an empty list of paths.
-        Fenced::new(self.guards[0].client(), self.guards.iter().map(|guard| guard.path()))
+    pub fn fenced(&self) -> FencedMulti {
+        // `guards` is never empty, because `MultiLockBuilder` rejects an empty list of paths.
+        FencedMulti::new(self.guards[0].client(), self.guards.iter().map(|guard| guard.path()))
     }
 }
 
-impl Deref for LockGuards {
+impl Deref for MultiLockGuard {
     type Target = [LockGuard];
 
     fn deref(&self) -> &[LockGuard] {
@@ -182,7 +187,7 @@ impl Deref for LockGuards {
     }
 }
 
-impl Drop for LockGuards {
+impl Drop for MultiLockGuard {
     fn drop(&mut self) {
         while self.guards.pop().is_some() {}
     }

@@ -26,11 +26,11 @@ const TASK_PREFIX: &str = "task-";
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskFailure, Worker};
 /// # struct SquareHandler;
 /// # #[async_trait::async_trait]
 /// # impl Handler for SquareHandler {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok("144".into()) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> { Ok("144".into()) }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let master = tokio::spawn(Master::new().on(&client).run());
@@ -78,9 +78,9 @@ impl TaskClient {
     pub async fn submit(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> Result<TaskHandle, Error> {
         let record = TaskRecord { kind: kind.into(), payload: payload.into() };
         check_word("task kind", &record.kind)?;
-        let (client, layout) = self.connect().await?;
-        let (client, name) = submit(client, &layout, &record).await?;
-        Ok(TaskHandle::new(client, layout, name))
+        let (client, cluster_paths) = self.connect().await?;
+        let (client, name) = submit(client, &cluster_paths, &record).await?;
+        Ok(TaskHandle::new(client, cluster_paths, name))
     }
 
     /// Like [`TaskClient::submit`], but encodes `payload` with `codec`.
@@ -100,14 +100,14 @@ impl TaskClient {
     pub async fn attach(&self, name: impl Into<String>) -> Result<TaskHandle, Error> {
         let name = name.into();
         check_word("task name", &name)?;
-        let (client, layout) = self.connect().await?;
-        Ok(TaskHandle::new(client, layout, name))
+        let (client, cluster_paths) = self.connect().await?;
+        Ok(TaskHandle::new(client, cluster_paths, name))
     }
 
     /// Returns the name and status of every task whose result has not been collected, in submission order.
     pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
-        let (client, layout) = self.connect().await?;
-        statuses(&client, &layout).await
+        let (client, cluster_paths) = self.connect().await?;
+        statuses(&client, &cluster_paths).await
     }
 
     async fn connect(&self) -> Result<(Client, ClusterPaths), Error> {
@@ -122,15 +122,19 @@ impl Default for TaskClient {
 }
 
 /// Creates the task znode. Returns the client to use from now on, which may have a new session, and the task name.
-async fn submit(mut client: Client, layout: &ClusterPaths, record: &TaskRecord) -> Result<(Client, String), Error> {
+async fn submit(
+    mut client: Client,
+    cluster_paths: &ClusterPaths,
+    record: &TaskRecord,
+) -> Result<(Client, String), Error> {
     let mark = mark::new();
     let data = record.encode(&mark);
-    let tasks = layout.tasks();
+    let tasks = cluster_paths.tasks();
     let path_prefix = path::join(&tasks, TASK_PREFIX);
-    let mut end = None;
+    let mut tail = None;
     loop {
         let series = SequentialSeries { client: &client, directory: &tasks, number: sequence_number, ttl: None };
-        match series.create(&path_prefix, &data, end.as_ref()).await {
+        match series.create(&path_prefix, &data, tail.as_ref()).await {
             Ok(created) => {
                 if let Some(name) = series.final_name(&created).await? {
                     return Ok((client, name));
@@ -139,9 +143,9 @@ async fn submit(mut client: Client, layout: &ClusterPaths, record: &TaskRecord) 
             Err(error) if error.may_have_applied() => {}
             Err(error) => {
                 if error.is_node_exists() || error.is_bad_version() {
-                    end = series.tail().await?;
+                    tail = series.tail().await?;
                 } else if error.is_no_node() {
-                    layout.ensure(&client).await?;
+                    cluster_paths.ensure(&client).await?;
                 } else if error.is_retryable() {
                     tokio::time::sleep(RETRY_DELAY).await;
                 } else {
@@ -151,7 +155,7 @@ async fn submit(mut client: Client, layout: &ClusterPaths, record: &TaskRecord) 
             }
         }
         let found;
-        (client, found) = find_task_across_sessions(client, layout, &mark).await?;
+        (client, found) = find_task_across_sessions(client, cluster_paths, &mark).await?;
         if let Some(name) = found {
             return Ok((client, name));
         }
@@ -167,11 +171,11 @@ fn sequence_number(name: &str) -> Option<SequenceNumber> {
 /// it. Also returns the client of the last session.
 async fn find_task_across_sessions(
     mut client: Client,
-    layout: &ClusterPaths,
+    cluster_paths: &ClusterPaths,
     mark: &str,
 ) -> Result<(Client, Option<String>), Error> {
     loop {
-        let source = match find_task(&client, layout, mark).await {
+        let source = match find_task(&client, cluster_paths, mark).await {
             Ok(found) => return Ok((client, found)),
             Err(error) => error,
         };
@@ -179,7 +183,7 @@ async fn find_task_across_sessions(
             Ok(next) if source.is_session_expired() => next,
             _ => {
                 return Err(Error::Indeterminate {
-                    detail: format!("submitting a task to {}", layout.tasks()),
+                    detail: format!("submitting a task to {}", cluster_paths.tasks()),
                     source,
                 });
             }
@@ -191,8 +195,8 @@ async fn find_task_across_sessions(
 ///
 /// A task stays until its client collects it, so it is found if the create was applied. The search starts with the
 /// newest tasks, where a match is most likely.
-async fn find_task(client: &Client, layout: &ClusterPaths, mark: &str) -> Result<Option<String>, client::Error> {
-    let tasks = layout.tasks();
+async fn find_task(client: &Client, cluster_paths: &ClusterPaths, mark: &str) -> Result<Option<String>, client::Error> {
+    let tasks = cluster_paths.tasks();
     until_answered(|| client.sync(&tasks)).await?;
     let mut names = match until_answered(|| client.get_children(&tasks)).await {
         Ok(names) => names,
@@ -201,7 +205,7 @@ async fn find_task(client: &Client, layout: &ClusterPaths, mark: &str) -> Result
     };
     names.sort_unstable();
     for name in names.into_iter().rev() {
-        match until_answered(|| client.get_data(&layout.task(&name))).await {
+        match until_answered(|| client.get_data(&cluster_paths.task(&name))).await {
             Ok((data, _)) if mark::has_mark(&data, mark) => return Ok(Some(name)),
             Err(error) if !error.is_no_node() => return Err(error),
             _ => {}

@@ -108,11 +108,11 @@ pub enum WorkerEvent {
 
 /// The application's event callback.
 #[derive(Clone)]
-pub(super) struct Listener<E>(Arc<dyn Fn(E) + Send + Sync>);
+pub(super) struct EventCallback<E>(Arc<dyn Fn(E) + Send + Sync>);
 
-impl<E> Listener<E> {
+impl<E> EventCallback<E> {
     pub(super) fn new(listener: impl Fn(E) + Send + Sync + 'static) -> Self {
-        Listener(Arc::new(listener))
+        EventCallback(Arc::new(listener))
     }
 
     pub(super) fn emit(&self, event: E) {
@@ -120,14 +120,14 @@ impl<E> Listener<E> {
     }
 }
 
-impl<E: 'static> Default for Listener<E> {
+impl<E: 'static> Default for EventCallback<E> {
     fn default() -> Self {
-        Listener::new(drop)
+        EventCallback::new(drop)
     }
 }
 
-impl<E> fmt::Debug for Listener<E> {
+impl<E> fmt::Debug for EventCallback<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Listener")
+        f.write_str("EventCallback")
     }
 }

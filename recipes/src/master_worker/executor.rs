@@ -13,8 +13,8 @@ use menagerie_core::wire::{CreateMode, ErrorCode};
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use super::event::{Listener, WorkerEvent};
-use super::handler::{Handler, Task, TaskFailure};
+use super::event::{EventCallback, WorkerEvent};
+use super::handler::{AssignedTask, Handler, TaskFailure};
 use super::paths::ClusterPaths;
 use super::record::{StatusRecord, TaskRecord};
 use crate::common::error::is_session_over;
@@ -25,16 +25,16 @@ use crate::reliable_write::mark;
 /// Runs a worker's tasks. One executor is shared by all tasks of one registration.
 pub(super) struct TaskExecutor {
     client: Client,
-    layout: ClusterPaths,
+    cluster_paths: ClusterPaths,
     worker: String,
     /// The fencing token of the worker's registration.
     token: FencingToken,
     handlers: BTreeMap<String, Arc<dyn Handler>>,
-    listener: Listener<WorkerEvent>,
+    listener: EventCallback<WorkerEvent>,
 }
 
 /// The outcome of writing a task's result.
-enum WriteOutcome {
+enum ResultWriteOutcome {
     Committed,
     Rejected,
     Uncertain,
@@ -43,13 +43,13 @@ enum WriteOutcome {
 impl TaskExecutor {
     pub(super) fn new(
         client: Client,
-        layout: ClusterPaths,
+        cluster_paths: ClusterPaths,
         worker: String,
         token: FencingToken,
         handlers: BTreeMap<String, Arc<dyn Handler>>,
-        listener: Listener<WorkerEvent>,
+        listener: EventCallback<WorkerEvent>,
     ) -> Self {
-        TaskExecutor { client, layout, worker, token, handlers, listener }
+        TaskExecutor { client, cluster_paths, worker, token, handlers, listener }
     }
 
     pub(super) fn worker(&self) -> &str {
@@ -63,7 +63,7 @@ impl TaskExecutor {
         match self.execute(&name, unassigned).await {
             Ok(Some(event)) => self.listener.emit(event),
             Ok(None) => {}
-            // The session ended. The worker's main loop detects that too.
+            // The usual cause is the end of the session, which the worker's main loop also detects.
             Err(error) => debug!(task = name, %error, "task execution aborted"),
         }
     }
@@ -85,16 +85,16 @@ impl TaskExecutor {
         let mut record = StatusRecord { worker: self.worker.clone(), outcome };
         let write_outcome = self.write_result(&task, &mut record).await?;
         Ok(Some(match write_outcome {
-            WriteOutcome::Committed => WorkerEvent::Committed { task: name, failed: record.outcome.is_err() },
-            WriteOutcome::Rejected => WorkerEvent::Rejected { task: name },
-            WriteOutcome::Uncertain => WorkerEvent::Uncertain { task: name },
+            ResultWriteOutcome::Committed => WorkerEvent::Committed { task: name, failed: record.outcome.is_err() },
+            ResultWriteOutcome::Rejected => WorkerEvent::Rejected { task: name },
+            ResultWriteOutcome::Uncertain => WorkerEvent::Uncertain { task: name },
         }))
     }
 
     /// Reads the task, or returns `None` if it no longer exists or is no longer assigned to this worker.
     ///
     /// Errors such as `NOAUTH` are retried until the read succeeds, the assignment is removed or the session ends.
-    async fn read(&self, name: &str) -> Result<Option<Task>, Error> {
+    async fn read(&self, name: &str) -> Result<Option<AssignedTask>, Error> {
         let mut backoff = Backoff::new();
         loop {
             match self.try_read(name).await {
@@ -106,8 +106,8 @@ impl TaskExecutor {
         }
     }
 
-    async fn try_read(&self, name: &str) -> Result<Option<Task>, Error> {
-        let (assignment, path) = (self.layout.assignment(&self.worker, name), self.layout.task(name));
+    async fn try_read(&self, name: &str) -> Result<Option<AssignedTask>, Error> {
+        let (assignment, path) = (self.cluster_paths.assignment(&self.worker, name), self.cluster_paths.task(name));
         let (assignment_read, task_read) = (self.client.get_data(&assignment), self.client.get_data(&path));
         let token = match await_or_retry(assignment_read, || self.client.get_data(&assignment)).await {
             // An assignment outlives its worker's session, and the next worker of the same name inherits it. Including
@@ -125,10 +125,10 @@ impl TaskExecutor {
             Err(error) => return Err(error),
         };
         let TaskRecord { kind, payload } = TaskRecord::decode(&data);
-        Ok(Some(Task { name: name.to_owned(), kind, payload, token, client: self.client.clone(), assignment }))
+        Ok(Some(AssignedTask { name: name.to_owned(), kind, payload, token, client: self.client.clone(), assignment }))
     }
 
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
         let Some(handler) = self.handlers.get(&task.kind) else {
             return Err(TaskFailure::new(format!("no handler for {:?}", task.kind)));
         };
@@ -150,25 +150,25 @@ impl TaskExecutor {
     ///
     /// A result that is too large for a znode is [shortened](StatusRecord::shorten). A write that fails on an ACL or a
     /// quota is retried with backoff, because giving up the assignment would only make another worker repeat the work.
-    async fn write_result(&self, task: &Task, record: &mut StatusRecord) -> Result<WriteOutcome, Error> {
+    async fn write_result(&self, task: &AssignedTask, record: &mut StatusRecord) -> Result<ResultWriteOutcome, Error> {
         let mark = mark::new();
-        let (name, status) = (task.name.as_str(), self.layout.status(&task.name));
+        let (name, status) = (task.name.as_str(), self.cluster_paths.status(&task.name));
         let assignment = task.assignment.as_str();
         let (mut backoff, mut in_doubt) = (Backoff::new(), false);
         loop {
             let multi = self.client.multi().check(assignment, Version::Any);
             let multi = multi.create(&status, record.encode(&mark), CreateMode::Persistent);
             let Err(error) = multi.delete(assignment, Version::Any).commit().await else {
-                return Ok(WriteOutcome::Committed);
+                return Ok(ResultWriteOutcome::Committed);
             };
             match error.multi_failure() {
                 // The assignment is gone: an earlier attempt with a lost reply deleted it, or it was reassigned.
                 Some((0, ErrorCode::NoNode)) if in_doubt => return self.resolve_lost_reply(name, &mark).await,
-                Some((0, ErrorCode::NoNode)) => return Ok(WriteOutcome::Rejected),
+                Some((0, ErrorCode::NoNode)) => return Ok(ResultWriteOutcome::Rejected),
                 Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => {
                     warn!(task = name, %error, "task was deleted or already has a result; discarding this result");
                     self.delete_assignment(name, assignment).await?;
-                    return Ok(WriteOutcome::Rejected);
+                    return Ok(ResultWriteOutcome::Rejected);
                 }
                 None if is_session_over(&error) => return Err(error),
                 None if error.code() == Some(ErrorCode::BadArguments) && record.shorten(&error) => {
@@ -183,16 +183,16 @@ impl TaskExecutor {
     }
 
     /// Determines, after a lost reply, whether the stored result is the one tagged with `mark`.
-    async fn resolve_lost_reply(&self, name: &str, mark: &str) -> Result<WriteOutcome, Error> {
-        let (task, status) = (self.layout.task(name), self.layout.status(name));
+    async fn resolve_lost_reply(&self, name: &str, mark: &str) -> Result<ResultWriteOutcome, Error> {
+        let (task, status) = (self.cluster_paths.task(name), self.cluster_paths.status(name));
         until_answered(|| self.client.sync(&status)).await?;
         match until_answered(|| self.client.get_data(&status)).await {
-            Ok((data, _)) if mark::has_mark(&data, mark) => Ok(WriteOutcome::Committed),
-            Ok(_) => Ok(WriteOutcome::Rejected),
+            Ok((data, _)) if mark::has_mark(&data, mark) => Ok(ResultWriteOutcome::Committed),
+            Ok(_) => Ok(ResultWriteOutcome::Rejected),
             Err(error) if error.is_no_node() => match until_answered(|| self.client.exists(&task)).await? {
                 // Status and task are deleted together, so a task without a status never had a result.
-                Some(_) => Ok(WriteOutcome::Rejected),
-                None => Ok(WriteOutcome::Uncertain),
+                Some(_) => Ok(ResultWriteOutcome::Rejected),
+                None => Ok(ResultWriteOutcome::Uncertain),
             },
             Err(error) => Err(error),
         }

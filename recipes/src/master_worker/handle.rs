@@ -36,7 +36,7 @@ use crate::common::retry::{self, until_answered};
 #[must_use = "the task's znodes are not deleted until the handle is awaited"]
 pub struct TaskHandle {
     client: Client,
-    layout: ClusterPaths,
+    cluster_paths: ClusterPaths,
     name: String,
     /// The result, once read. It is cached because the future may be dropped after deleting the znodes but before
     /// returning the result.
@@ -47,11 +47,11 @@ pub struct TaskHandle {
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskFailure, Worker};
 /// # struct SquareHandler;
 /// # #[async_trait::async_trait]
 /// # impl Handler for SquareHandler {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok("144".into()) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> { Ok("144".into()) }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let master = tokio::spawn(Master::new().on(&client).run());
@@ -83,8 +83,8 @@ impl CompletedTask {
 }
 
 impl TaskHandle {
-    pub(super) fn new(client: Client, layout: ClusterPaths, name: String) -> Self {
-        TaskHandle { client, layout, name, record: Arc::default() }
+    pub(super) fn new(client: Client, cluster_paths: ClusterPaths, name: String) -> Self {
+        TaskHandle { client, cluster_paths, name, record: Arc::default() }
     }
 
     /// Returns the task's name, such as `task-0000000000`.
@@ -97,7 +97,7 @@ impl TaskHandle {
     /// Short-lived statuses may be skipped. The stream sets one watch per worker, whereas awaiting the handle needs
     /// only two watches. Dropping the stream removes its watches.
     pub fn status(&self) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + use<> {
-        status_stream(self.client.clone(), self.layout.clone(), self.name.clone())
+        status_stream(self.client.clone(), self.cluster_paths.clone(), self.name.clone())
     }
 
     async fn result(self) -> Result<CompletedTask, Error> {
@@ -119,7 +119,7 @@ impl TaskHandle {
     }
 
     async fn wait(&self) -> Result<StatusRecord, Error> {
-        let (task, status) = (self.layout.task(&self.name), self.layout.status(&self.name));
+        let (task, status) = (self.cluster_paths.task(&self.name), self.cluster_paths.status(&self.name));
         loop {
             let (found, status_watch) = until_answered(|| self.client.exists_and_watch(&status)).await?;
             if found.is_some() {
@@ -145,7 +145,7 @@ impl TaskHandle {
 
     /// Atomically deletes the status and task znodes. Safe to retry, because neither changes after the task finishes.
     async fn collect(&self) -> Result<(), client::Error> {
-        let (task, status) = (self.layout.task(&self.name), self.layout.status(&self.name));
+        let (task, status) = (self.cluster_paths.task(&self.name), self.cluster_paths.status(&self.name));
         loop {
             let multi = self.client.multi().delete(&status, Version::Any).delete(&task, Version::Any);
             match multi.commit().await {

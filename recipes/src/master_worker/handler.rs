@@ -7,20 +7,20 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 
 use crate::common::codec::{Codec, CodecError};
-use crate::guard::fence::{Fenced, FencingToken};
+use crate::guard::fence::{FencedMulti, FencingToken};
 
 /// The application code that executes tasks of one kind. A worker may call it for several tasks concurrently.
 ///
 /// ```
 /// use bytes::Bytes;
 /// use menagerie_recipes::codec::Text;
-/// use menagerie_recipes::master_worker::{Handler, Task, TaskFailure};
+/// use menagerie_recipes::master_worker::{Handler, AssignedTask, TaskFailure};
 ///
 /// struct SquareHandler;
 ///
 /// #[async_trait::async_trait]
 /// impl Handler for SquareHandler {
-///     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+///     async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
 ///         let number: i64 = task.decode(&Text)?.parse()?;
 ///         Ok((number * number).to_string().into())
 ///     }
@@ -33,11 +33,11 @@ pub trait Handler: Send + Sync + 'static {
     /// An error or a panic is also a final result: the task is not retried, and its submitter receives the failure.
     ///
     /// Only one result is stored, but a task can be started more than once if a worker dies while running it. Protect
-    /// side effects with [`Task::fenced`] for znodes, and with [`Task::token`] for external systems.
+    /// side effects with [`AssignedTask::fenced`] for znodes, and with [`AssignedTask::token`] for external systems.
     ///
     /// # Cancel safety
     /// If the task is unassigned from this worker, the future is dropped at its next await point.
-    async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure>;
+    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure>;
 }
 
 /// A task that is assigned to this worker, as passed to its handler.
@@ -46,8 +46,8 @@ pub trait Handler: Send + Sync + 'static {
 /// # use menagerie_core::{client::Version, wire::CreateMode};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Master, TaskClient, Worker};
-/// use menagerie_recipes::master_worker::{Task, TaskFailure};
-/// async fn restock(task: &Task) -> Result<Bytes, TaskFailure> {
+/// use menagerie_recipes::master_worker::{AssignedTask, TaskFailure};
+/// async fn restock(task: &AssignedTask) -> Result<Bytes, TaskFailure> {
 ///     // The write succeeds only while the task is assigned to this worker.
 ///     task.fenced().set_data("/stock", task.payload().clone(), Version::Any).commit().await?;
 ///     Ok(task.name().to_owned().into())
@@ -55,7 +55,7 @@ pub trait Handler: Send + Sync + 'static {
 /// # struct Restock;
 /// # #[async_trait::async_trait]
 /// # impl Handler for Restock {
-/// #     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> { restock(task).await }
+/// #     async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> { restock(task).await }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # client.create("/stock", "0", CreateMode::Persistent).await?;
@@ -69,7 +69,7 @@ pub trait Handler: Send + Sync + 'static {
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Task {
+pub struct AssignedTask {
     pub(super) name: String,
     pub(super) kind: String,
     pub(super) payload: Bytes,
@@ -78,7 +78,7 @@ pub struct Task {
     pub(super) assignment: String,
 }
 
-impl Task {
+impl AssignedTask {
     /// Returns the task's name, such as `task-0000000000`, which is unique within the cluster.
     pub fn name(&self) -> &str {
         &self.name
@@ -108,8 +108,8 @@ impl Task {
     }
 
     /// Starts a batch of writes that is applied only if the task is still assigned to this worker.
-    pub fn fenced(&self) -> Fenced {
-        Fenced::new(&self.client, [self.assignment.as_str()])
+    pub fn fenced(&self) -> FencedMulti {
+        FencedMulti::new(&self.client, [self.assignment.as_str()])
     }
 }
 

@@ -2,21 +2,21 @@
 
 use std::convert::Infallible;
 
-use menagerie_core::client::{self, Client, Multi, Version};
+use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use tracing::{debug, info, warn};
 
-use super::event::{Listener, MasterEvent};
+use super::event::{EventCallback, MasterEvent};
 use super::host_name;
 use super::paths::{self, ClusterPaths};
 use super::record::check_word;
 use super::scheduler::{AssignmentChange, plan_assignments};
-use super::strategy::{RoundRobin, Strategy};
+use super::strategy::{AssignmentStrategy, RoundRobinStrategy};
 use super::view::ClusterView;
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
 use crate::guard::held::HoldOptions;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::on_client;
 use crate::session::renewal::ensure_session;
 use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
@@ -41,11 +41,11 @@ use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
-/// use menagerie_recipes::master_worker::{LeastLoaded, Master, MasterEvent};
+/// use menagerie_recipes::master_worker::{LeastLoadedStrategy, Master, MasterEvent};
 /// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
 /// let master = Master::new()
 ///     .name("master1.example.com")
-///     .strategy(LeastLoaded)
+///     .strategy(LeastLoadedStrategy)
 ///     .on_event(move |event| drop(sender.send(event)));
 /// let running = tokio::spawn(master.run()); // runs until it is aborted
 /// assert!(matches!(events.recv().await, Some(MasterEvent::Elected { .. })));
@@ -58,8 +58,8 @@ pub struct Master {
     client: Option<Client>,
     root: String,
     name: String,
-    strategy: Box<dyn Strategy>,
-    listener: Listener<MasterEvent>,
+    strategy: Box<dyn AssignmentStrategy>,
+    listener: EventCallback<MasterEvent>,
 }
 
 impl Master {
@@ -69,8 +69,8 @@ impl Master {
             client: None,
             root: "/".to_owned(),
             name: host_name(),
-            strategy: Box::new(RoundRobin::default()),
-            listener: Listener::default(),
+            strategy: Box::new(RoundRobinStrategy::default()),
+            listener: EventCallback::default(),
         }
     }
 
@@ -88,15 +88,15 @@ impl Master {
         self
     }
 
-    /// Sets the strategy that chooses a worker for each task. The default is [`RoundRobin`].
-    pub fn strategy(mut self, strategy: impl Strategy) -> Self {
+    /// Sets the strategy that chooses a worker for each task. The default is [`RoundRobinStrategy`].
+    pub fn strategy(mut self, strategy: impl AssignmentStrategy) -> Self {
         self.strategy = Box::new(strategy);
         self
     }
 
     /// Sets a callback for events. It is called from the master's own async task and must not block.
     pub fn on_event(mut self, listener: impl Fn(MasterEvent) + Send + Sync + 'static) -> Self {
-        self.listener = Listener::new(listener);
+        self.listener = EventCallback::new(listener);
         self
     }
 
@@ -117,17 +117,17 @@ impl Master {
     /// Dropping the future resigns, and removes the master's znode and watches.
     pub async fn run(mut self) -> Result<Infallible, Error> {
         check_word("master name", &self.name)?;
-        let (client, layout) = paths::resolve(self.client.take(), &self.root).await?;
+        let (client, cluster_paths) = paths::resolve(self.client.take(), &self.root).await?;
         let mut claim = ExclusiveClaim {
             client,
-            path: layout.master(),
+            path: cluster_paths.master(),
             payload: self.name.clone().into(),
-            parents: Parents::Require,
-            counter_path: Some(layout.assign()),
+            parents: ParentPolicy::Require,
+            counter_path: Some(cluster_paths.assign()),
         };
         let mut backoff = Backoff::new();
         loop {
-            match self.run_term(&claim, &layout).await {
+            match self.run_term(&claim, &cluster_paths).await {
                 Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
                     claim.client = ensure_session(&claim.client).await?;
                 }
@@ -145,10 +145,10 @@ impl Master {
     }
 
     /// Waits to be elected, acts as master until deposed, and then releases `/master`.
-    async fn run_term(&mut self, claim: &ExclusiveClaim, layout: &ClusterPaths) -> Result<(), Error> {
-        layout.ensure(&claim.client).await?;
+    async fn run_term(&mut self, claim: &ExclusiveClaim, cluster_paths: &ClusterPaths) -> Result<(), Error> {
+        cluster_paths.ensure(&claim.client).await?;
         let won = claim.acquire(HoldOptions::until_expiry("master")).await?;
-        let end = self.act_as_master(&claim.client, layout, &won).await;
+        let end = self.act_as_master(&claim.client, cluster_paths, &won).await;
         // Delete the old znode before rejoining the election. The deletion also wakes the other candidates.
         match won.held.release().await {
             Err(error) if error.is_session_over() => Err(error),
@@ -159,13 +159,13 @@ impl Master {
     async fn act_as_master(
         &mut self,
         client: &Client,
-        layout: &ClusterPaths,
+        cluster_paths: &ClusterPaths,
         won: &AcquiredClaim,
     ) -> Result<(), Error> {
-        let Some(epoch) = read_epoch(client, layout, won).await? else { return Ok(()) };
+        let Some(epoch) = read_epoch(client, cluster_paths, won).await? else { return Ok(()) };
         info!(name = self.name, epoch, "elected master");
         self.listener.emit(MasterEvent::Elected { epoch });
-        let context = MasterContext { client, layout, name: &self.name, epoch };
+        let context = MasterContext { client, cluster_paths, name: &self.name, epoch };
         let lost = won.held.lost();
         let end = tokio::select! {
             biased;
@@ -195,8 +195,8 @@ impl Default for Master {
 
 /// Returns the version of `/assign` that this election wrote, which is the master's epoch. Returns `None` if another
 /// master has been elected since.
-async fn read_epoch(client: &Client, layout: &ClusterPaths, won: &AcquiredClaim) -> Result<Option<i32>, Error> {
-    let assign = layout.assign();
+async fn read_epoch(client: &Client, cluster_paths: &ClusterPaths, won: &AcquiredClaim) -> Result<Option<i32>, Error> {
+    let assign = cluster_paths.assign();
     loop {
         let (data, stat) = until_answered(|| client.get_data(&assign)).await?;
         if data != won.data {
@@ -217,7 +217,7 @@ async fn read_epoch(client: &Client, layout: &ClusterPaths, won: &AcquiredClaim)
 /// The state that an elected master needs for its writes.
 struct MasterContext<'a> {
     client: &'a Client,
-    layout: &'a ClusterPaths,
+    cluster_paths: &'a ClusterPaths,
     name: &'a str,
     epoch: i32,
 }
@@ -229,8 +229,12 @@ struct Deposed;
 const FENCE_OPS: usize = 2;
 
 impl MasterContext<'_> {
-    async fn serve(&self, strategy: &mut dyn Strategy, listener: &Listener<MasterEvent>) -> Result<Deposed, Error> {
-        let mut view = ClusterView::new(self.client.clone(), self.layout.clone());
+    async fn serve(
+        &self,
+        strategy: &mut dyn AssignmentStrategy,
+        listener: &EventCallback<MasterEvent>,
+    ) -> Result<Deposed, Error> {
+        let mut view = ClusterView::new(self.client.clone(), self.cluster_paths.clone());
         let mut known_workers = std::collections::BTreeSet::new();
         let mut backoff = Backoff::new();
         loop {
@@ -243,26 +247,25 @@ impl MasterContext<'_> {
                 listener.emit(MasterEvent::WorkerLeft { worker: worker.clone(), orphans: view.load(worker) });
             }
             known_workers = workers;
-            let mut transitions = view.cleanup_changes();
-            transitions.extend(plan_assignments(view.waiting(), &mut view.available_workers(), strategy));
+            let mut changes = view.cleanup_changes();
+            changes.extend(plan_assignments(view.waiting(), &mut view.available_workers(), strategy));
             // Pipeline the multis. They touch different tasks, so one failure does not affect the others.
-            let calls: Vec<_> =
-                transitions.into_iter().map(|transition| (self.multi(&transition).commit(), transition)).collect();
+            let calls: Vec<_> = changes.into_iter().map(|change| (self.multi(&change).commit(), change)).collect();
             let mut any_failed = false;
-            for (call, transition) in calls {
+            for (call, change) in calls {
                 match call.await {
                     Ok(_) => {
-                        view.record_applied(&transition);
-                        emit_event(transition, listener);
+                        view.record_applied(&change);
+                        emit_event(change, listener);
                     }
                     Err(error) if error.multi_failure().is_some_and(|(index, _)| index < FENCE_OPS) => {
                         return Ok(Deposed);
                     }
                     Err(error) if is_session_over(&error) => return Err(error.into()),
                     Err(error) => {
-                        debug!(?transition, %error, "assignment change failed; rereading cluster state");
-                        view.invalidate(&transition);
-                        if let Some(worker) = unwritable_worker(&transition, &error) {
+                        debug!(?change, %error, "assignment change failed; rereading cluster state");
+                        view.invalidate(&change);
+                        if let Some(worker) = unwritable_worker(&change, &error) {
                             warn!(worker, %error, "cannot write the worker's assignment znode; backing off");
                             view.back_off(worker);
                         }
@@ -272,7 +275,7 @@ impl MasterContext<'_> {
             }
             if any_failed {
                 // After a reconnect, the new server may not have applied this master's earlier writes yet.
-                until_answered(|| self.client.sync(&self.layout.assign())).await?;
+                until_answered(|| self.client.sync(&self.cluster_paths.assign())).await?;
                 backoff.pause().await;
             } else {
                 backoff = Backoff::new();
@@ -282,24 +285,27 @@ impl MasterContext<'_> {
     }
 
     /// Starts a multi with the checks that this process is still the master.
-    fn fenced(&self) -> Multi {
-        self.client.multi().check(&self.layout.master(), Version::Any).check(&self.layout.assign(), self.epoch)
+    fn fenced(&self) -> MultiBuilder {
+        self.client
+            .multi()
+            .check(&self.cluster_paths.master(), Version::Any)
+            .check(&self.cluster_paths.assign(), self.epoch)
     }
 
-    /// Builds the multi for `transition`, including checks for all its preconditions.
-    fn multi(&self, transition: &AssignmentChange) -> Multi {
-        let layout = self.layout;
-        match transition {
-            AssignmentChange::Assign { task, to } => self.fenced().assign_task(layout, task, to, self.name),
+    /// Builds the multi that applies one assignment change, including checks for its preconditions.
+    fn multi(&self, change: &AssignmentChange) -> MultiBuilder {
+        let cluster_paths = self.cluster_paths;
+        match change {
+            AssignmentChange::Assign { task, to } => self.fenced().assign_task(cluster_paths, task, to, self.name),
             AssignmentChange::Reassign { task, from, to } => {
-                let old = layout.assignment(from, task);
-                self.fenced().delete(&old, Version::Any).assign_task(layout, task, to, self.name)
+                let old = cluster_paths.assignment(from, task);
+                self.fenced().delete(&old, Version::Any).assign_task(cluster_paths, task, to, self.name)
             }
             AssignmentChange::DeleteAssignment { task, from } => {
-                self.fenced().delete(&layout.assignment(from, task), Version::Any)
+                self.fenced().delete(&cluster_paths.assignment(from, task), Version::Any)
             }
             AssignmentChange::DeleteAssignmentDir { worker } => {
-                self.fenced().delete(&layout.assignment_dir(worker), Version::Any)
+                self.fenced().delete(&cluster_paths.assignment_dir(worker), Version::Any)
             }
         }
     }
@@ -308,9 +314,9 @@ impl MasterContext<'_> {
 /// Returns the worker whose assignment directory rejected the write because of an ACL or a quota.
 ///
 /// Returns `None` if the master's view was merely stale, or if the connection was lost.
-fn unwritable_worker<'a>(transition: &'a AssignmentChange, error: &client::Error) -> Option<&'a str> {
+fn unwritable_worker<'a>(change: &'a AssignmentChange, error: &client::Error) -> Option<&'a str> {
     let (index, code) = error.multi_failure()?;
-    match transition {
+    match change {
         _ if matches!(code, ErrorCode::NoNode | ErrorCode::NodeExists | ErrorCode::NotEmpty) => None,
         AssignmentChange::Reassign { from, .. } if index == FENCE_OPS => Some(from),
         AssignmentChange::Assign { to, .. } | AssignmentChange::Reassign { to, .. } => Some(to),
@@ -321,22 +327,22 @@ fn unwritable_worker<'a>(transition: &'a AssignmentChange, error: &client::Error
 }
 
 /// Adds the operations that assignment and reassignment have in common to a multi.
-trait AssignExt {
-    fn assign_task(self, layout: &ClusterPaths, task: &str, to: &str, master: &str) -> Self;
+trait MultiAssignExt {
+    fn assign_task(self, cluster_paths: &ClusterPaths, task: &str, to: &str, master: &str) -> Self;
 }
 
-impl AssignExt for Multi {
-    fn assign_task(self, layout: &ClusterPaths, task: &str, to: &str, master: &str) -> Self {
-        self.check(&layout.task(task), Version::Any).check(&layout.worker(to), Version::Any).create(
-            &layout.assignment(to, task),
+impl MultiAssignExt for MultiBuilder {
+    fn assign_task(self, cluster_paths: &ClusterPaths, task: &str, to: &str, master: &str) -> Self {
+        self.check(&cluster_paths.task(task), Version::Any).check(&cluster_paths.worker(to), Version::Any).create(
+            &cluster_paths.assignment(to, task),
             master.to_owned(),
             CreateMode::Persistent,
         )
     }
 }
 
-fn emit_event(transition: AssignmentChange, listener: &Listener<MasterEvent>) {
-    match transition {
+fn emit_event(change: AssignmentChange, listener: &EventCallback<MasterEvent>) {
+    match change {
         AssignmentChange::Assign { task, to } => listener.emit(MasterEvent::Assigned { task, worker: to }),
         AssignmentChange::Reassign { task, from, to } => listener.emit(MasterEvent::Reassigned { task, from, to }),
         AssignmentChange::DeleteAssignment { .. } | AssignmentChange::DeleteAssignmentDir { .. } => {}

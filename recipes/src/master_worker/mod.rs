@@ -3,13 +3,13 @@
 //! ```
 //! use bytes::Bytes;
 //! use menagerie_recipes::codec::Text;
-//! use menagerie_recipes::master_worker::{Handler, Master, Task, TaskClient, TaskFailure, Worker};
+//! use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskClient, TaskFailure, Worker};
 //!
 //! struct SquareHandler;
 //!
 //! #[async_trait::async_trait]
 //! impl Handler for SquareHandler {
-//!     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+//!     async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
 //!         let number: i64 = task.decode(&Text)?.parse()?;
 //!         Ok((number * number).to_string().into())
 //!     }
@@ -43,7 +43,8 @@
 //! # Fencing
 //!
 //! A deposed master cannot change anything, and a worker cannot write the result of a task that has been reassigned. To
-//! protect the side effects of a [`Handler`], use [`Task::fenced`] for znodes and [`Task::token`] for external systems.
+//! protect the side effects of a [`Handler`], use [`AssignedTask::fenced`] for znodes and [`AssignedTask::token`] for
+//! external systems.
 //!
 //! # Cancel safety
 //!
@@ -99,16 +100,16 @@ mod worker;
 pub use client::TaskClient;
 pub use event::{MasterEvent, WorkerEvent};
 pub use handle::{CompletedTask, TaskHandle};
-pub use handler::{Handler, Task, TaskFailure};
+pub use handler::{AssignedTask, Handler, TaskFailure};
 pub use master::Master;
 pub use status::TaskStatus;
-pub use strategy::{Candidate, LeastLoaded, RoundRobin, Strategy};
+pub use strategy::{AssignmentStrategy, CandidateWorker, LeastLoadedStrategy, RoundRobinStrategy};
 pub use worker::Worker;
 
-/// Returns the host name, which is the default name of masters and workers.
+/// Returns the host name, or `localhost` if it is unknown. This is the default name of masters and workers.
 fn host_name() -> String {
     #[expect(clippy::disallowed_methods, reason = "reads from procfs, which does no disk I/O")]
-    let named = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let named = named.or_else(|| std::env::var("HOSTNAME").ok()).or_else(|| std::env::var("COMPUTERNAME").ok());
-    named.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).unwrap_or_else(|| "localhost".to_owned())
+    let found = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+    let found = found.or_else(|| std::env::var("HOSTNAME").ok()).or_else(|| std::env::var("COMPUTERNAME").ok());
+    found.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).unwrap_or_else(|| "localhost".to_owned())
 }

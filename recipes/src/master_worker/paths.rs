@@ -4,7 +4,7 @@ use menagerie_core::client::{self, Client};
 use menagerie_core::wire::path::join;
 
 use crate::common::error::Error;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient;
 
 /// Returns the client to use and the paths of the cluster at `root`. Fails if `root` is not a valid path.
@@ -74,7 +74,7 @@ impl ClusterPaths {
 
 async fn ensure(client: &Client, directory: &str) -> Result<(), client::Error> {
     loop {
-        match parents::ensure(client, directory, Parents::Persistent).await {
+        match parents::ensure(client, directory, ParentPolicy::Persistent).await {
             Err(error) if error.is_retryable() => tokio::time::sleep(crate::common::retry::RETRY_DELAY).await,
             outcome => return outcome,
         }

@@ -1,7 +1,7 @@
 //! Computes a master's next assignments from its view of the cluster. This module does no I/O.
 
 use super::record::WorkerRecord;
-use super::strategy::{Candidate, Strategy};
+use super::strategy::{AssignmentStrategy, CandidateWorker};
 
 /// A registered worker whose assignment directory exists.
 #[derive(Debug, Clone)]
@@ -38,9 +38,9 @@ pub(super) enum AssignmentChange {
 pub(super) fn plan_assignments(
     waiting: Vec<PendingTask>,
     workers: &mut [WorkerLoad],
-    strategy: &mut dyn Strategy,
+    strategy: &mut dyn AssignmentStrategy,
 ) -> Vec<AssignmentChange> {
-    let mut transitions = Vec::new();
+    let mut changes = Vec::new();
     for PendingTask { task, kind, orphan_of } in waiting {
         let free: Vec<usize> = (0..workers.len())
             .filter(|&index| workers[index].load < workers[index].record.slots && workers[index].record.supports(&kind))
@@ -48,7 +48,7 @@ pub(super) fn plan_assignments(
         let candidates: Vec<_> = free
             .iter()
             .map(|&index| &workers[index])
-            .map(|worker| Candidate { name: &worker.name, load: worker.load, slots: worker.record.slots })
+            .map(|worker| CandidateWorker { name: &worker.name, load: worker.load, slots: worker.record.slots })
             .collect();
         if candidates.is_empty() {
             continue;
@@ -57,17 +57,17 @@ pub(super) fn plan_assignments(
         let Some(&index) = free.get(chosen) else { continue };
         workers[index].load += 1;
         let to = workers[index].name.clone();
-        transitions.push(match orphan_of {
+        changes.push(match orphan_of {
             None => AssignmentChange::Assign { task, to },
             Some(from) => AssignmentChange::Reassign { task, from, to },
         });
     }
-    transitions
+    changes
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::strategy::{LeastLoaded, RoundRobin};
+    use super::super::strategy::{LeastLoadedStrategy, RoundRobinStrategy};
     use super::*;
 
     fn worker(name: &str, slots: usize, load: usize, kinds: &[&str]) -> WorkerLoad {
@@ -87,21 +87,21 @@ mod tests {
     fn no_worker_gets_more_than_its_slots() {
         let mut workers = [worker("a", 1, 0, &[]), worker("b", 2, 1, &[])];
         let waiting = ["t1", "t2", "t3"].map(|name| task(name, "k", None)).to_vec();
-        let transitions = plan_assignments(waiting, &mut workers, &mut RoundRobin::default());
-        assert_eq!(transitions, [assign("t1", "a"), assign("t2", "b")]);
+        let changes = plan_assignments(waiting, &mut workers, &mut RoundRobinStrategy::default());
+        assert_eq!(changes, [assign("t1", "a"), assign("t2", "b")]);
     }
 
     #[test]
     fn task_without_capable_worker_does_not_block_later_tasks() {
         let mut workers = [worker("a", 1, 0, &["print"])];
         let waiting = vec![task("t1", "scan", None), task("t2", "print", None)];
-        assert_eq!(plan_assignments(waiting, &mut workers, &mut LeastLoaded), [assign("t2", "a")]);
+        assert_eq!(plan_assignments(waiting, &mut workers, &mut LeastLoadedStrategy), [assign("t2", "a")]);
     }
 
     #[test]
     fn orphaned_task_is_reassigned_in_one_multi() {
         let mut workers = [worker("b", 1, 0, &[])];
-        let transitions = plan_assignments(vec![task("t1", "k", Some("a"))], &mut workers, &mut LeastLoaded);
-        assert_eq!(transitions, [AssignmentChange::Reassign { task: "t1".into(), from: "a".into(), to: "b".into() }]);
+        let changes = plan_assignments(vec![task("t1", "k", Some("a"))], &mut workers, &mut LeastLoadedStrategy);
+        assert_eq!(changes, [AssignmentChange::Reassign { task: "t1".into(), from: "a".into(), to: "b".into() }]);
     }
 }

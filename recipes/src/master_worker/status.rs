@@ -15,11 +15,13 @@ use crate::common::retry::{await_or_retry, until_answered};
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskFailure, Worker};
 /// # struct SquareHandler;
 /// # #[async_trait::async_trait]
 /// # impl Handler for SquareHandler {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Err(TaskFailure::new("not a number")) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> {
+/// #         Err(TaskFailure::new("not a number"))
+/// #     }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let master = tokio::spawn(Master::new().on(&client).run());
@@ -77,18 +79,21 @@ impl From<StatusRecord> for TaskStatus {
 }
 
 /// Returns the name and status of every task.
-pub(super) async fn statuses(client: &Client, layout: &ClusterPaths) -> Result<Vec<(String, TaskStatus)>, Error> {
+pub(super) async fn statuses(
+    client: &Client,
+    cluster_paths: &ClusterPaths,
+) -> Result<Vec<(String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let mut assigned = BTreeMap::new();
-    for worker in children(client, layout.assign()).await? {
-        for task in children(client, layout.assignment_dir(&worker)).await? {
+    for worker in children(client, cluster_paths.assign()).await? {
+        for task in children(client, cluster_paths.assignment_dir(&worker)).await? {
             assigned.insert(task, worker.clone());
         }
     }
-    let mut tasks = children(client, layout.tasks()).await?;
+    let mut tasks = children(client, cluster_paths.tasks()).await?;
     tasks.sort_unstable();
     let reads = tasks.iter().map(async |task| {
-        let path = layout.status(task);
+        let path = cluster_paths.status(task);
         match until_answered(|| client.get_data(&path)).await {
             Ok((data, _)) => StatusRecord::decode(&data, &path).map(Some),
             Err(error) if error.is_no_node() => Ok(None),
@@ -117,15 +122,15 @@ async fn children(client: &Client, path: String) -> Result<Vec<String>, Error> {
 /// Returns a stream of one task's status changes, which ends after a final status or an error.
 pub(super) fn status_stream(
     client: Client,
-    layout: ClusterPaths,
+    cluster_paths: ClusterPaths,
     task: String,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + use<> {
-    let start = Some((client, layout, task, None));
+    let start = Some((client, cluster_paths, task, None));
     let step = |state: Option<(Client, ClusterPaths, String, Option<TaskStatus>)>| async move {
-        let (client, layout, task, last) = state?;
-        match next_status(&client, &layout, &task, last.as_ref()).await {
+        let (client, cluster_paths, task, last) = state?;
+        match next_status(&client, &cluster_paths, &task, last.as_ref()).await {
             Ok(status) if status.is_final() => Some((Ok(status), None)),
-            Ok(status) => Some((Ok(status.clone()), Some((client, layout, task, Some(status))))),
+            Ok(status) => Some((Ok(status.clone()), Some((client, cluster_paths, task, Some(status))))),
             Err(error) => Some((Err(error), None)),
         }
     };
@@ -134,12 +139,12 @@ pub(super) fn status_stream(
 
 async fn next_status(
     client: &Client,
-    layout: &ClusterPaths,
+    cluster_paths: &ClusterPaths,
     task: &str,
     last: Option<&TaskStatus>,
 ) -> Result<TaskStatus, Error> {
     loop {
-        let (status, watches) = read_and_watch(client, layout, task).await?;
+        let (status, watches) = read_and_watch(client, cluster_paths, task).await?;
         if last != Some(&status) {
             return Ok(status);
         }
@@ -152,20 +157,20 @@ async fn next_status(
 /// Each read sets its watch, so no later change is missed.
 async fn read_and_watch(
     client: &Client,
-    layout: &ClusterPaths,
+    cluster_paths: &ClusterPaths,
     task: &str,
 ) -> Result<(TaskStatus, Vec<OneshotWatch>), Error> {
-    let status = layout.status(task);
-    let path = layout.task(task);
+    let status = cluster_paths.status(task);
+    let path = cluster_paths.task(task);
     let mut watches = Vec::new();
-    let (workers, _, watch) = match until_answered(|| client.get_children_and_watch(&layout.assign())).await {
+    let (workers, _, watch) = match until_answered(|| client.get_children_and_watch(&cluster_paths.assign())).await {
         Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
         workers => workers?,
     };
     watches.push(watch);
     let reads: Vec<_> = workers
         .into_iter()
-        .map(|worker| (layout.assignment(&worker, task), worker))
+        .map(|worker| (cluster_paths.assignment(&worker, task), worker))
         .map(|(path, worker)| (client.exists_and_watch(&path), path, worker))
         .collect();
     let mut assigned = None;

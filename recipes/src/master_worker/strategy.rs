@@ -6,16 +6,16 @@ use std::fmt;
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskClient, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskClient, TaskFailure, Worker};
 /// # struct ImportJob;
 /// # #[async_trait::async_trait]
 /// # impl Handler for ImportJob {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
-/// use menagerie_recipes::master_worker::{Candidate, Strategy};
+/// use menagerie_recipes::master_worker::{CandidateWorker, AssignmentStrategy};
 /// struct DiskWorkerOnly;
-/// impl Strategy for DiskWorkerOnly {
-///     fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
+/// impl AssignmentStrategy for DiskWorkerOnly {
+///     fn choose(&mut self, _task: &str, candidates: &[CandidateWorker<'_>]) -> usize {
 ///         // An out-of-bounds index leaves the task waiting.
 ///         candidates.iter().position(|worker| worker.name == "disk" && worker.load < 2).unwrap_or(usize::MAX)
 ///     }
@@ -32,7 +32,7 @@ use std::fmt;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Candidate<'a> {
+pub struct CandidateWorker<'a> {
     /// The worker's name.
     pub name: &'a str,
     /// The number of tasks currently assigned to the worker.
@@ -46,13 +46,13 @@ pub struct Candidate<'a> {
 /// A strategy's state is local to its process and is not passed on when another master takes over.
 ///
 /// ```
-/// use menagerie_recipes::master_worker::{Candidate, Master, Strategy};
+/// use menagerie_recipes::master_worker::{CandidateWorker, Master, AssignmentStrategy};
 ///
 /// /// Chooses the worker with the most free slots.
 /// struct MostFreeSlots;
 ///
-/// impl Strategy for MostFreeSlots {
-///     fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
+/// impl AssignmentStrategy for MostFreeSlots {
+///     fn choose(&mut self, _task: &str, candidates: &[CandidateWorker<'_>]) -> usize {
 ///         (0..candidates.len()).max_by_key(|index| candidates[*index].slots - candidates[*index].load).unwrap_or(0)
 ///     }
 /// }
@@ -60,12 +60,12 @@ pub struct Candidate<'a> {
 /// let master = Master::new().strategy(MostFreeSlots);
 /// # drop(master);
 /// ```
-pub trait Strategy: Send + 'static {
+pub trait AssignmentStrategy: Send + 'static {
     /// Returns the index in `candidates` of the worker that gets `task`.
     ///
     /// `candidates` is never empty and is sorted by name. An out-of-bounds index leaves the task waiting until the
     /// cluster's state changes.
-    fn choose(&mut self, task: &str, candidates: &[Candidate<'_>]) -> usize;
+    fn choose(&mut self, task: &str, candidates: &[CandidateWorker<'_>]) -> usize;
 }
 
 /// A strategy that cycles through the workers in name order.
@@ -74,22 +74,23 @@ pub trait Strategy: Send + 'static {
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, AssignedTask, TaskFailure, Worker};
 /// # struct ImportJob;
 /// # #[async_trait::async_trait]
 /// # impl Handler for ImportJob {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
 /// # for name in ["a", "b"] {
 /// #     let sender = sender.clone();
-/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("job", ImportJob);
+/// #     let worker =
+/// #         Worker::new().on(&client).name(name).slots(4).handler("job", ImportJob);
 /// #     tokio::spawn(worker.on_event(move |event| drop(sender.send(event))).run());
 /// #     events.recv().await; // wait until the worker is registered
 /// # }
-/// use menagerie_recipes::master_worker::{Master, RoundRobin, TaskClient};
-/// let master = tokio::spawn(Master::new().on(&client).strategy(RoundRobin::default()).run());
+/// use menagerie_recipes::master_worker::{Master, RoundRobinStrategy, TaskClient};
+/// let master = tokio::spawn(Master::new().on(&client).strategy(RoundRobinStrategy::default()).run());
 /// let tasks = TaskClient::new().on(&client);
 /// for worker in ["a", "b", "a"] {
 ///     assert_eq!(tasks.submit("job", "").await?.await?.worker, worker);
@@ -98,12 +99,12 @@ pub trait Strategy: Send + 'static {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Default)]
-pub struct RoundRobin {
+pub struct RoundRobinStrategy {
     last: String,
 }
 
-impl Strategy for RoundRobin {
-    fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
+impl AssignmentStrategy for RoundRobinStrategy {
+    fn choose(&mut self, _task: &str, candidates: &[CandidateWorker<'_>]) -> usize {
         let next = candidates.iter().position(|candidate| candidate.name > self.last.as_str()).unwrap_or(0);
         if let Some(chosen) = candidates.get(next) {
             chosen.name.clone_into(&mut self.last);
@@ -118,11 +119,11 @@ impl Strategy for RoundRobin {
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure, Worker};
+/// # use menagerie_recipes::master_worker::{Handler, AssignedTask, TaskFailure, Worker};
 /// # struct ImportJob;
 /// # #[async_trait::async_trait]
 /// # impl Handler for ImportJob {
-/// #     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+/// #     async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
 /// #         if task.kind() == "endless" { std::future::pending().await } else { Ok(Bytes::new()) }
 /// #     }
 /// # }
@@ -130,12 +131,13 @@ impl Strategy for RoundRobin {
 /// # let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
 /// # for name in ["a", "b"] {
 /// #     let sender = sender.clone();
-/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("endless", ImportJob).handler("quick", ImportJob);
+/// #     let worker =
+/// #         Worker::new().on(&client).name(name).slots(4).handler("endless", ImportJob).handler("quick", ImportJob);
 /// #     tokio::spawn(worker.on_event(move |event| drop(sender.send(event))).run());
 /// #     events.recv().await; // wait until the worker is registered
 /// # }
-/// use menagerie_recipes::master_worker::{LeastLoaded, Master, TaskClient};
-/// let master = tokio::spawn(Master::new().on(&client).strategy(LeastLoaded).run());
+/// use menagerie_recipes::master_worker::{LeastLoadedStrategy, Master, TaskClient};
+/// let master = tokio::spawn(Master::new().on(&client).strategy(LeastLoadedStrategy).run());
 /// let tasks = TaskClient::new().on(&client);
 /// let endless = tasks.submit("endless", "").await?; // keeps worker "a" busy
 /// assert_eq!(tasks.submit("quick", "").await?.await?.worker, "b");
@@ -143,19 +145,19 @@ impl Strategy for RoundRobin {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LeastLoaded;
+pub struct LeastLoadedStrategy;
 
-impl Strategy for LeastLoaded {
-    fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
+impl AssignmentStrategy for LeastLoadedStrategy {
+    fn choose(&mut self, _task: &str, candidates: &[CandidateWorker<'_>]) -> usize {
         // Compare `load / slots` by cross-multiplying, to avoid integer division.
         let least = candidates.iter().enumerate().min_by(|(_, a), (_, b)| (a.load * b.slots).cmp(&(b.load * a.slots)));
         least.map_or(0, |(index, _)| index)
     }
 }
 
-impl fmt::Debug for dyn Strategy {
+impl fmt::Debug for dyn AssignmentStrategy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Strategy")
+        f.write_str("AssignmentStrategy")
     }
 }
 
@@ -163,13 +165,13 @@ impl fmt::Debug for dyn Strategy {
 mod tests {
     use super::*;
 
-    fn candidates<'a>(of: &[(&'a str, usize, usize)]) -> Vec<Candidate<'a>> {
-        of.iter().map(|&(name, load, slots)| Candidate { name, load, slots }).collect()
+    fn candidates<'a>(of: &[(&'a str, usize, usize)]) -> Vec<CandidateWorker<'a>> {
+        of.iter().map(|&(name, load, slots)| CandidateWorker { name, load, slots }).collect()
     }
 
     #[test]
     fn round_robin_keeps_its_position_when_workers_change() {
-        let mut strategy = RoundRobin::default();
+        let mut strategy = RoundRobinStrategy::default();
         let all = candidates(&[("a", 0, 1), ("b", 0, 1), ("c", 0, 1)]);
         let chosen: Vec<_> = (0..4).map(|_| strategy.choose("t", &all)).collect();
         assert_eq!(chosen, [0, 1, 2, 0]);
@@ -178,6 +180,6 @@ mod tests {
 
     #[test]
     fn least_loaded_compares_load_relative_to_slots() {
-        assert_eq!(LeastLoaded.choose("t", &candidates(&[("a", 1, 2), ("b", 1, 4), ("c", 2, 8)])), 1);
+        assert_eq!(LeastLoadedStrategy.choose("t", &candidates(&[("a", 1, 2), ("b", 1, 4), ("c", 2, 8)])), 1);
     }
 }

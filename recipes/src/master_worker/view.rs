@@ -15,7 +15,7 @@ use super::record::{TaskRecord, WorkerRecord};
 use super::scheduler::{AssignmentChange, PendingTask, WorkerLoad};
 use crate::common::error::is_session_over;
 use crate::common::retry::{await_or_retry, until_answered};
-use crate::watch::directory::ChildList;
+use crate::watch::directory::CachedChildList;
 
 /// How long the master skips a worker after a write to its assignment directory is rejected.
 ///
@@ -26,22 +26,22 @@ const WORKER_BACKOFF: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct ClusterView {
     client: Client,
-    layout: ClusterPaths,
-    tasks: ChildList,
-    workers: ChildList,
-    assign: ChildList,
+    cluster_paths: ClusterPaths,
+    tasks: CachedChildList,
+    workers: CachedChildList,
+    assign: CachedChildList,
     records: BTreeMap<String, WorkerRecord>,
-    assignment_dirs: BTreeMap<String, ChildList>,
+    assignment_dirs: BTreeMap<String, CachedChildList>,
     /// The workers that are being skipped after a rejected write, with the end of each backoff.
     backoff_until: BTreeMap<String, Instant>,
-    task_states: BTreeMap<String, TaskState>,
+    task_states: BTreeMap<String, CachedTaskState>,
     /// The unreadable tasks that have already been logged.
     unreadable: BTreeSet<String>,
 }
 
 /// The last known state of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum TaskState {
+enum CachedTaskState {
     /// The task is waiting to be assigned.
     Waiting { kind: String },
     /// The task was seen in an assignment directory. Its state must be reread when the assignment disappears. The kind
@@ -52,18 +52,18 @@ enum TaskState {
 }
 
 impl ClusterView {
-    pub(super) fn new(client: Client, layout: ClusterPaths) -> Self {
+    pub(super) fn new(client: Client, cluster_paths: ClusterPaths) -> Self {
         ClusterView {
-            tasks: ChildList::new(layout.tasks()),
-            workers: ChildList::new(layout.workers()),
-            assign: ChildList::new(layout.assign()),
+            tasks: CachedChildList::new(cluster_paths.tasks()),
+            workers: CachedChildList::new(cluster_paths.workers()),
+            assign: CachedChildList::new(cluster_paths.assign()),
             records: BTreeMap::new(),
             assignment_dirs: BTreeMap::new(),
             backoff_until: BTreeMap::new(),
             task_states: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             client,
-            layout,
+            cluster_paths,
         }
     }
 
@@ -123,13 +123,13 @@ impl ClusterView {
     /// sequence order.
     pub(super) fn waiting(&self) -> Vec<PendingTask> {
         let orphans = self.orphans().filter_map(|(worker, task)| match self.task_states.get(task) {
-            Some(TaskState::Assigned { kind: Some(kind) }) => {
+            Some(CachedTaskState::Assigned { kind: Some(kind) }) => {
                 Some(PendingTask { task: task.clone(), kind: kind.clone(), orphan_of: Some(worker.clone()) })
             }
             _ => None,
         });
         let fresh = self.task_states.iter().filter_map(|(task, known)| match known {
-            TaskState::Waiting { kind } => {
+            CachedTaskState::Waiting { kind } => {
                 Some(PendingTask { task: task.clone(), kind: kind.clone(), orphan_of: None })
             }
             _ => None,
@@ -149,27 +149,27 @@ impl ClusterView {
     }
 
     /// Records a successful change in the view, without waiting for its watch to fire.
-    pub(super) fn record_applied(&mut self, transition: &AssignmentChange) {
-        let (AssignmentChange::Assign { task, to } | AssignmentChange::Reassign { task, to, .. }) = transition else {
+    pub(super) fn record_applied(&mut self, change: &AssignmentChange) {
+        let (AssignmentChange::Assign { task, to } | AssignmentChange::Reassign { task, to, .. }) = change else {
             return;
         };
         if let Some(dir) = self.assignment_dirs.get_mut(to) {
             dir.insert(task);
         }
-        self.task_states.insert(task.clone(), TaskState::Assigned { kind: None });
+        self.task_states.insert(task.clone(), CachedTaskState::Assigned { kind: None });
     }
 
-    /// Makes the next [`ClusterView::refresh`] reread everything, after `transition` failed.
+    /// Makes the next [`ClusterView::refresh`] reread everything, after `change` failed.
     ///
     /// All assignment directories must be reread together. Otherwise a task that moved between two of them could appear
     /// in neither and be assigned to a third worker.
-    pub(super) fn invalidate(&mut self, transition: &AssignmentChange) {
-        if let AssignmentChange::Assign { task, .. } | AssignmentChange::Reassign { task, .. } = transition {
+    pub(super) fn invalidate(&mut self, change: &AssignmentChange) {
+        if let AssignmentChange::Assign { task, .. } | AssignmentChange::Reassign { task, .. } = change {
             self.task_states.remove(task);
         }
         let directories =
             [&mut self.tasks, &mut self.workers, &mut self.assign].into_iter().chain(self.assignment_dirs.values_mut());
-        directories.for_each(ChildList::invalidate);
+        directories.for_each(CachedChildList::invalidate);
     }
 
     /// Starts a backoff during which the master does not write to the worker's assignment directory.
@@ -178,7 +178,7 @@ impl ClusterView {
     }
 
     /// Returns the assignment directories of unregistered workers that are not in backoff.
-    fn abandoned_dirs(&self) -> impl Iterator<Item = (&String, &ChildList)> {
+    fn abandoned_dirs(&self) -> impl Iterator<Item = (&String, &CachedChildList)> {
         self.assignment_dirs
             .iter()
             .filter(|(worker, _)| !self.records.contains_key(*worker) && !self.backoff_until.contains_key(*worker))
@@ -194,7 +194,7 @@ impl ClusterView {
             .workers
             .names()
             .iter()
-            .map(|worker| (worker, self.layout.worker(worker)))
+            .map(|worker| (worker, self.cluster_paths.worker(worker)))
             .map(|(worker, path)| (worker, self.client.get_data(&path), path))
             .collect();
         let mut records = BTreeMap::new();
@@ -219,7 +219,7 @@ impl ClusterView {
     async fn refresh_assignment_dirs(&mut self) -> Result<(), Error> {
         self.assignment_dirs.retain(|worker, _| self.assign.contains(worker));
         for worker in self.assign.names() {
-            let dir = || ChildList::new(self.layout.assignment_dir(worker));
+            let dir = || CachedChildList::new(self.cluster_paths.assignment_dir(worker));
             self.assignment_dirs.entry(worker.clone()).or_insert_with(dir);
         }
         let client = &self.client;
@@ -236,25 +236,26 @@ impl ClusterView {
 
     /// Updates the state of every task, reading from the server where the state is unknown.
     async fn refresh_task_states(&mut self) -> Result<(), Error> {
-        let assigned: BTreeSet<&String> = self.assignment_dirs.values().flat_map(ChildList::names).collect();
+        let assigned: BTreeSet<&String> = self.assignment_dirs.values().flat_map(CachedChildList::names).collect();
         self.task_states.retain(|task, _| self.tasks.contains(task));
         self.unreadable.retain(|task| self.tasks.contains(task));
         let mut unknown = Vec::new();
         for task in self.tasks.names() {
             match (self.task_states.get(task), assigned.contains(task)) {
-                (Some(TaskState::Assigned { .. }), true)
-                | (Some(TaskState::Waiting { .. } | TaskState::Done), false) => {}
+                (Some(CachedTaskState::Assigned { .. }), true)
+                | (Some(CachedTaskState::Waiting { .. } | CachedTaskState::Done), false) => {}
                 (_, true) => {
-                    self.task_states.insert(task.clone(), TaskState::Assigned { kind: None });
+                    self.task_states.insert(task.clone(), CachedTaskState::Assigned { kind: None });
                 }
                 (_, false) => unknown.push(task.clone()),
             }
         }
         self.classify_unassigned(unknown).await?;
-        let needs_kind = |task: &&String| self.task_states.get(*task) == Some(&TaskState::Assigned { kind: None });
+        let needs_kind =
+            |task: &&String| self.task_states.get(*task) == Some(&CachedTaskState::Assigned { kind: None });
         let orphans: Vec<_> = self.orphans().map(|(_, task)| task).filter(needs_kind).cloned().collect();
         for (task, kind) in self.read_kinds(orphans).await? {
-            self.task_states.insert(task, TaskState::Assigned { kind: Some(kind) });
+            self.task_states.insert(task, CachedTaskState::Assigned { kind: Some(kind) });
         }
         Ok(())
     }
@@ -263,19 +264,19 @@ impl ClusterView {
     async fn classify_unassigned(&mut self, tasks: Vec<String>) -> Result<(), Error> {
         let statuses: Vec<_> = tasks
             .into_iter()
-            .map(|task| (self.layout.status(&task), task))
+            .map(|task| (self.cluster_paths.status(&task), task))
             .map(|(path, task)| (self.client.exists(&path), path, task))
             .collect();
         let mut waiting = Vec::new();
         for (read, path, task) in statuses {
             if await_or_retry(read, || self.client.exists(&path)).await?.is_some() {
-                self.task_states.insert(task, TaskState::Done);
+                self.task_states.insert(task, CachedTaskState::Done);
             } else {
                 waiting.push(task);
             }
         }
         for (task, kind) in self.read_kinds(waiting).await? {
-            self.task_states.insert(task, TaskState::Waiting { kind });
+            self.task_states.insert(task, CachedTaskState::Waiting { kind });
         }
         Ok(())
     }
@@ -283,9 +284,9 @@ impl ClusterView {
     /// Reads the kind of each task. Omits deleted and unreadable tasks; unreadable ones are retried by the next
     /// refresh.
     async fn read_kinds(&mut self, tasks: Vec<String>) -> Result<Vec<(String, String)>, Error> {
-        let (client, layout) = (&self.client, &self.layout);
+        let (client, cluster_paths) = (&self.client, &self.cluster_paths);
         let reads = tasks.into_iter().map(async |task| {
-            let path = layout.task(&task);
+            let path = cluster_paths.task(&task);
             (until_answered(|| client.get_data(&path)).await, task)
         });
         let mut kinds = Vec::new();

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::{self, JoinSet};
 use tracing::{debug, info, warn};
 
-use super::event::{Listener, WorkerEvent};
+use super::event::{EventCallback, WorkerEvent};
 use super::executor::TaskExecutor;
 use super::handler::Handler;
 use super::host_name;
@@ -21,11 +21,11 @@ use crate::common::retry::Backoff;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::FencingToken;
 use crate::guard::held::HoldOptions;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::on_client;
 use crate::session::renewal::ensure_session;
 use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
-use crate::watch::directory::ChildList;
+use crate::watch::directory::CachedChildList;
 
 /// A worker that executes the tasks assigned by a [`Master`](super::Master), using one handler per task kind.
 ///
@@ -48,11 +48,11 @@ use crate::watch::directory::ChildList;
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure};
+/// # use menagerie_recipes::master_worker::{Handler, AssignedTask, TaskFailure};
 /// # struct SquareHandler;
 /// # #[async_trait::async_trait]
 /// # impl Handler for SquareHandler {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
+/// #     async fn handle(&self, _task: &AssignedTask) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::master_worker::{Worker, WorkerEvent};
@@ -75,7 +75,7 @@ pub struct Worker {
     name: String,
     slots: usize,
     handlers: BTreeMap<String, Arc<dyn Handler>>,
-    listener: Listener<WorkerEvent>,
+    listener: EventCallback<WorkerEvent>,
 }
 
 impl Worker {
@@ -87,7 +87,7 @@ impl Worker {
             name: host_name(),
             slots: 1,
             handlers: BTreeMap::new(),
-            listener: Listener::default(),
+            listener: EventCallback::default(),
         }
     }
 
@@ -119,7 +119,7 @@ impl Worker {
 
     /// Sets a callback for events. It is called from the worker's own async tasks and must not block.
     pub fn on_event(mut self, listener: impl Fn(WorkerEvent) + Send + Sync + 'static) -> Self {
-        self.listener = Listener::new(listener);
+        self.listener = EventCallback::new(listener);
         self
     }
 
@@ -164,9 +164,9 @@ impl Worker {
         self.handlers.keys().try_for_each(|kind| check_word("task kind", kind))?;
         let resolved = paths::resolve(self.client.take(), &self.root);
         let Some(resolved) = shutdown.run_until_requested(resolved).await else { return Ok(()) };
-        let (mut client, layout) = resolved?;
+        let (mut client, cluster_paths) = resolved?;
         loop {
-            match self.work(&client, &layout, &shutdown).await {
+            match self.work(&client, &cluster_paths, &shutdown).await {
                 Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
                     let Some(next) = shutdown.run_until_requested(ensure_session(&client)).await else { return Ok(()) };
                     client = next?;
@@ -177,27 +177,32 @@ impl Worker {
     }
 
     /// Registers and executes tasks until shutdown or the end of the session.
-    async fn work(&self, client: &Client, layout: &ClusterPaths, shutdown: &ShutdownSignal) -> Result<(), Error> {
+    async fn work(
+        &self,
+        client: &Client,
+        cluster_paths: &ClusterPaths,
+        shutdown: &ShutdownSignal,
+    ) -> Result<(), Error> {
         let record = WorkerRecord { slots: self.slots, kinds: Some(self.handlers.keys().cloned().collect()) };
         let claim = ExclusiveClaim {
             client: client.clone(),
-            path: layout.worker(&self.name),
+            path: cluster_paths.worker(&self.name),
             payload: record.encode(),
-            parents: Parents::Require,
+            parents: ParentPolicy::Require,
             counter_path: None,
         };
         loop {
-            let won = shutdown.run_until_requested(register(&claim, layout, &self.name)).await;
+            let won = shutdown.run_until_requested(register(&claim, cluster_paths, &self.name)).await;
             let Some(won) = won else { return Ok(()) };
             let won = won?;
             info!(worker = self.name, "worker registered");
             self.listener.emit(WorkerEvent::Registered);
-            let executor = Arc::new(self.executor(client, layout, won.held.token()));
+            let executor = Arc::new(self.executor(client, cluster_paths, won.held.token()));
             let lost = won.held.lost();
             let end = tokio::select! {
                 biased;
                 loss = lost => Err(Error::lost(won.held.path(), loss)),
-                end = serve(client, layout, &executor, self.slots, shutdown) => end,
+                end = serve(client, cluster_paths, &executor, self.slots, shutdown) => end,
             };
             info!(worker = self.name, ?end, "worker no longer registered");
             self.listener.emit(WorkerEvent::Unregistered);
@@ -215,9 +220,9 @@ impl Worker {
     }
 
     /// Creates the executor for the registration that has the fencing token `token`.
-    fn executor(&self, client: &Client, layout: &ClusterPaths, token: FencingToken) -> TaskExecutor {
+    fn executor(&self, client: &Client, cluster_paths: &ClusterPaths, token: FencingToken) -> TaskExecutor {
         let (name, handlers, listener) = (self.name.clone(), self.handlers.clone(), self.listener.clone());
-        TaskExecutor::new(client.clone(), layout.clone(), name, token, handlers, listener)
+        TaskExecutor::new(client.clone(), cluster_paths.clone(), name, token, handlers, listener)
     }
 }
 
@@ -234,12 +239,12 @@ impl std::fmt::Debug for Worker {
 }
 
 /// Waits until the worker is registered, recreating the cluster's directories if they are deleted.
-async fn register(claim: &ExclusiveClaim, layout: &ClusterPaths, worker: &str) -> Result<AcquiredClaim, Error> {
+async fn register(claim: &ExclusiveClaim, cluster_paths: &ClusterPaths, worker: &str) -> Result<AcquiredClaim, Error> {
     let mut backoff = Backoff::new();
     loop {
-        layout.ensure(&claim.client).await?;
+        cluster_paths.ensure(&claim.client).await?;
         // Create the assignment directory first: the master may assign a task as soon as the worker registers.
-        layout.ensure_assignment_dir(&claim.client, worker).await?;
+        cluster_paths.ensure_assignment_dir(&claim.client, worker).await?;
         match claim.acquire(HoldOptions::until_expiry("worker")).await {
             Err(Error::Client(error)) if error.is_no_node() => {
                 warn!(worker, %error, "master-worker directories were deleted; recreating them");
@@ -279,12 +284,12 @@ impl RunningTasks {
 /// running tasks have finished.
 async fn serve(
     client: &Client,
-    layout: &ClusterPaths,
+    cluster_paths: &ClusterPaths,
     executor: &Arc<TaskExecutor>,
     slots: usize,
     shutdown: &ShutdownSignal,
 ) -> Result<(), Error> {
-    let mut assignments = ChildList::new(layout.assignment_dir(executor.worker()));
+    let mut assignments = CachedChildList::new(cluster_paths.assignment_dir(executor.worker()));
     let (mut running, mut is_shutting_down) = (RunningTasks::default(), false);
     loop {
         if is_shutting_down && running.set.is_empty() {
@@ -302,7 +307,7 @@ async fn serve(
             Ok(_) => {}
             Err(error) if error.is_no_node() => {
                 debug!(worker = executor.worker(), "assignment directory was deleted; recreating it");
-                layout.ensure_assignment_dir(client, executor.worker()).await?;
+                cluster_paths.ensure_assignment_dir(client, executor.worker()).await?;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -330,17 +335,17 @@ mod tests {
     use menagerie_core::wire::CreateMode;
     use tokio::sync::mpsc;
 
-    use super::super::handler::{Task, TaskFailure};
+    use super::super::handler::{AssignedTask, TaskFailure};
     use super::*;
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
     /// A handler that reports each task's fencing token and then never returns.
-    struct ReportToken(mpsc::UnboundedSender<FencingToken>);
+    struct TokenReportingHandler(mpsc::UnboundedSender<FencingToken>);
 
     #[async_trait::async_trait]
-    impl Handler for ReportToken {
-        async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
+    impl Handler for TokenReportingHandler {
+        async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
             self.0.send(task.token())?;
             pending().await
         }
@@ -353,16 +358,16 @@ mod tests {
     async fn restarted_worker_reruns_task_with_higher_token() -> TestResult {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
-        let (_, layout) = paths::resolve(Some(client.clone()), "/").await?;
-        layout.ensure(&client).await?;
-        layout.ensure_assignment_dir(&client, "w").await?;
-        client.create(&layout.task("task-0"), "begin", CreateMode::Persistent).await?;
-        client.create(&layout.assignment("w", "task-0"), "", CreateMode::Persistent).await?;
+        let (_, cluster_paths) = paths::resolve(Some(client.clone()), "/").await?;
+        cluster_paths.ensure(&client).await?;
+        cluster_paths.ensure_assignment_dir(&client, "w").await?;
+        client.create(&cluster_paths.task("task-0"), "begin", CreateMode::Persistent).await?;
+        client.create(&cluster_paths.assignment("w", "task-0"), "", CreateMode::Persistent).await?;
         let (sender, mut tokens) = mpsc::unbounded_channel();
         let mut last = None;
         for _process in 0..3 {
             let session = Client::connect(server.connect_string()).await?;
-            let worker = Worker::new().on(&session).name("w").handler("begin", ReportToken(sender.clone()));
+            let worker = Worker::new().on(&session).name("w").handler("begin", TokenReportingHandler(sender.clone()));
             let token = tokio::select! {
                 biased;
                 end = worker.run() => return Err(end.map_or_else(Into::into, |never| match never {})),

@@ -6,11 +6,11 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::debug;
 
 use super::records::{StepRecords, encode_record};
-use super::step::Step;
+use super::step::ZnodeMigrationStep;
 use crate::common::error::{Error, LossReason};
-use crate::guard::held::Held;
-use crate::reliable_write::parents::{self, Parents};
-use crate::reliable_write::protected::Naming;
+use crate::guard::held::HeldResource;
+use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
 
 /// Operation indexes in a step's multi: the lock check, the record creation, then the step's own operations.
@@ -23,7 +23,7 @@ pub(super) struct MigrationRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) set: &'a str,
     pub(super) directory: &'a str,
-    pub(super) steps: &'a [Step],
+    pub(super) steps: &'a [ZnodeMigrationStep],
 }
 
 impl MigrationRunner<'_> {
@@ -35,7 +35,7 @@ impl MigrationRunner<'_> {
             if self.applied_count().await? == self.steps.len() {
                 return Ok(applied);
             }
-            let held = lock.wait(Naming::default()).await?;
+            let held = lock.wait(LockNaming::default()).await?;
             match self.run_locked(&held, &mut applied).await {
                 // Another process may have continued in the meantime. The records show which steps remain.
                 Err(Error::Lost { loss, .. }) => debug!(set = self.set, %loss, "migration lock lost; reacquiring"),
@@ -52,7 +52,7 @@ impl MigrationRunner<'_> {
         StepRecords::read(self.client, self.directory).await?.verify(self.set, self.steps)
     }
 
-    async fn run_locked(&self, held: &Held, applied: &mut Vec<String>) -> Result<(), Error> {
+    async fn run_locked(&self, held: &HeldResource, applied: &mut Vec<String>) -> Result<(), Error> {
         let applied_count = self.applied_count().await?;
         for (index, step) in self.steps.iter().enumerate().skip(applied_count) {
             self.apply(held, step, encode_record(index, step)).await?;
@@ -62,7 +62,7 @@ impl MigrationRunner<'_> {
         Ok(())
     }
 
-    async fn apply(&self, held: &Held, step: &Step, data: Bytes) -> Result<(), Error> {
+    async fn apply(&self, held: &HeldResource, step: &ZnodeMigrationStep, data: Bytes) -> Result<(), Error> {
         let record_path = path::join(self.directory, &step.name);
         let mut may_have_applied = false;
         loop {
@@ -79,13 +79,13 @@ impl MigrationRunner<'_> {
                 }
                 _ => {
                     may_have_applied |= error.may_have_applied();
-                    parents::prepare_create_retry(self.client, self.directory, Parents::Persistent, error).await?;
+                    parents::prepare_create_retry(self.client, self.directory, ParentPolicy::Persistent, error).await?;
                 }
             }
         }
     }
 
-    fn step_error(&self, step: &Step, operation: usize, source: ClientError) -> Error {
+    fn step_error(&self, step: &ZnodeMigrationStep, operation: usize, source: ClientError) -> Error {
         let path = step.paths().nth(operation).unwrap_or_default().to_owned();
         Error::StepRefused { set: self.set.to_owned(), step: step.name.clone(), path, source }
     }

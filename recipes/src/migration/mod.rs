@@ -47,7 +47,7 @@
 //!
 //! - A step is sent as one request, so it is limited to 1 MiB.
 //! - A step is a fixed list of operations and cannot read. For changes that depend on existing data, use a
-//!   [transaction](crate::Txn).
+//!   [transaction](crate::TxnRunner).
 //! - The checksum detects accidental changes. It is not cryptographic.
 //!
 //! # Test coverage
@@ -59,5 +59,5 @@ mod records;
 mod step;
 mod step_set;
 
-pub use step::Step;
+pub use step::ZnodeMigrationStep;
 pub use step_set::{Migration, StepStatus};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, path};
 
-use super::step::Step;
+use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, until_answered};
 
@@ -38,7 +38,7 @@ impl StepRecords {
     }
 
     /// Returns the time at which `step` was applied, by the server's clock.
-    pub(super) fn applied_at(&self, step: &Step) -> Option<SystemTime> {
+    pub(super) fn applied_at(&self, step: &ZnodeMigrationStep) -> Option<SystemTime> {
         let (_, stat) = self.by_name.get(&step.name)?;
         Some(SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()))
     }
@@ -47,7 +47,7 @@ impl StepRecords {
     ///
     /// # Errors
     /// Returns [`Error::Migration`] if they do not match.
-    pub(super) fn verify(&self, set: &str, steps: &[Step]) -> Result<usize, Error> {
+    pub(super) fn verify(&self, set: &str, steps: &[ZnodeMigrationStep]) -> Result<usize, Error> {
         let mismatch =
             |step: &str, detail| Err(Error::Migration { set: set.to_owned(), step: step.to_owned(), detail });
         if let Some(unknown) = self.by_name.keys().find(|name| !steps.iter().any(|step| step.name == **name)) {
@@ -71,6 +71,6 @@ impl StepRecords {
 }
 
 /// Encodes a step's record: its 1-based position and its checksum.
-pub(super) fn encode_record(index: usize, step: &Step) -> Bytes {
+pub(super) fn encode_record(index: usize, step: &ZnodeMigrationStep) -> Bytes {
     format!("{} {:016x}", index + 1, step.checksum()).into()
 }

@@ -1,10 +1,10 @@
 //! The operations of a migration step, and their checksum.
 
 use bytes::Bytes;
-use menagerie_core::client::{Multi, Version};
+use menagerie_core::client::{MultiBuilder, Version};
 use menagerie_core::wire::CreateMode;
 
-use crate::common::fnv::Fnv;
+use crate::common::fnv::FnvHasher;
 
 /// A list of operations that are applied atomically and in order.
 ///
@@ -26,14 +26,14 @@ use crate::common::fnv::Fnv;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "return the step from the closure, or its operations are lost"]
-pub struct Step {
+pub struct ZnodeMigrationStep {
     pub(super) name: String,
-    operations: Vec<Operation>,
+    operations: Vec<StepOperation>,
 }
 
 #[derive(Debug, Clone)]
-struct Operation {
-    kind: OperationKind,
+struct StepOperation {
+    kind: StepOperationKind,
     path: String,
     data: Bytes,
     version: Version,
@@ -41,42 +41,42 @@ struct Operation {
 
 /// The type of an operation. The discriminants are part of the stored checksum and must not change.
 #[derive(Debug, Clone, Copy)]
-enum OperationKind {
+enum StepOperationKind {
     Create = 1,
     SetData = 2,
     Delete = 3,
     Check = 4,
 }
 
-impl Step {
+impl ZnodeMigrationStep {
     pub(super) fn new(name: String) -> Self {
-        Step { name, operations: Vec::new() }
+        ZnodeMigrationStep { name, operations: Vec::new() }
     }
 
     /// Adds an operation that creates a persistent znode with an open ACL.
     ///
     /// The parent must already exist or be created by an earlier operation.
     pub fn create(self, path: impl Into<String>, data: impl Into<Bytes>) -> Self {
-        self.with(OperationKind::Create, path.into(), data.into(), Version::Any)
+        self.with(StepOperationKind::Create, path.into(), data.into(), Version::Any)
     }
 
     /// Adds an operation that sets a znode's data, provided that the znode is at `version`.
     pub fn set_data(self, path: impl Into<String>, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        self.with(OperationKind::SetData, path.into(), data.into(), version.into())
+        self.with(StepOperationKind::SetData, path.into(), data.into(), version.into())
     }
 
     /// Adds an operation that deletes a znode, provided that the znode is at `version` and has no children.
     pub fn delete(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(OperationKind::Delete, path.into(), Bytes::new(), version.into())
+        self.with(StepOperationKind::Delete, path.into(), Bytes::new(), version.into())
     }
 
     /// Adds a check that a znode exists and is at `version`.
     pub fn check(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(OperationKind::Check, path.into(), Bytes::new(), version.into())
+        self.with(StepOperationKind::Check, path.into(), Bytes::new(), version.into())
     }
 
-    fn with(mut self, kind: OperationKind, path: String, data: Bytes, version: Version) -> Self {
-        self.operations.push(Operation { kind, path, data, version });
+    fn with(mut self, kind: StepOperationKind, path: String, data: Bytes, version: Version) -> Self {
+        self.operations.push(StepOperation { kind, path, data, version });
         self
     }
 
@@ -84,19 +84,19 @@ impl Step {
         self.operations.iter().map(|operation| operation.path.as_str())
     }
 
-    pub(super) fn append_to(&self, multi: Multi) -> Multi {
-        self.operations.iter().fold(multi, |multi, Operation { kind, path, data, version }| match kind {
-            OperationKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
-            OperationKind::SetData => multi.set_data(path, data.clone(), *version),
-            OperationKind::Delete => multi.delete(path, *version),
-            OperationKind::Check => multi.check(path, *version),
+    pub(super) fn append_to(&self, multi: MultiBuilder) -> MultiBuilder {
+        self.operations.iter().fold(multi, |multi, StepOperation { kind, path, data, version }| match kind {
+            StepOperationKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
+            StepOperationKind::SetData => multi.set_data(path, data.clone(), *version),
+            StepOperationKind::Delete => multi.delete(path, *version),
+            StepOperationKind::Check => multi.check(path, *version),
         })
     }
 
     /// Returns a hash of the step's operations. The step's name is not included.
     pub(super) fn checksum(&self) -> u64 {
-        let mut sum = Fnv::new();
-        for Operation { kind, path, data, version } in &self.operations {
+        let mut sum = FnvHasher::new();
+        for StepOperation { kind, path, data, version } in &self.operations {
             sum.add(&[*kind as u8]);
             for field in [path.as_bytes(), data] {
                 // The length prefix keeps field boundaries unambiguous.
@@ -117,8 +117,8 @@ impl Step {
 mod tests {
     use super::*;
 
-    fn step() -> Step {
-        Step::new("s".to_owned())
+    fn step() -> ZnodeMigrationStep {
+        ZnodeMigrationStep::new("s".to_owned())
     }
 
     #[test]
@@ -135,13 +135,14 @@ mod tests {
             step().delete("/a", Version::Any),
             step().check("/a", Version::Any),
         ];
-        let mut sums: Vec<u64> = steps.iter().map(Step::checksum).collect();
+        let mut sums: Vec<u64> = steps.iter().map(ZnodeMigrationStep::checksum).collect();
         sums.sort_unstable();
         sums.dedup();
         assert_eq!(sums.len(), steps.len());
     }
 
-    /// The expected values were computed by an independent implementation.
+    /// Checks that step checksums, which are stored in znodes, never change. The expected values were computed by an
+    /// independent implementation.
     #[test]
     fn checksum_is_stable_across_releases() {
         assert_eq!(step().create("/a", "b").checksum(), 0xc032_238b_85f2_50fd);

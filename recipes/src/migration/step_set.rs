@@ -9,7 +9,7 @@ use tracing::{Instrument, debug_span};
 
 use super::apply::MigrationRunner;
 use super::records::StepRecords;
-use super::step::Step;
+use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::paths::{check_name, check_path};
 use crate::session::ambient::{self, on_client};
@@ -37,7 +37,7 @@ pub struct Migration {
     client: Option<Client>,
     path: String,
     set: String,
-    steps: Vec<Step>,
+    steps: Vec<ZnodeMigrationStep>,
     timeout: Option<Duration>,
 }
 
@@ -85,8 +85,12 @@ impl Migration {
     /// assert_eq!(error.to_string(), "shop: step 1-shelf has changed since it was applied");
     /// # Ok(()) });
     /// ```
-    pub fn step(mut self, name: impl Into<String>, operations: impl FnOnce(Step) -> Step) -> Self {
-        self.steps.push(operations(Step::new(name.into())));
+    pub fn step(
+        mut self,
+        name: impl Into<String>,
+        operations: impl FnOnce(ZnodeMigrationStep) -> ZnodeMigrationStep,
+    ) -> Self {
+        self.steps.push(operations(ZnodeMigrationStep::new(name.into())));
         self
     }
 
@@ -133,7 +137,8 @@ impl Migration {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let records = StepRecords::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
-        let status = |step: &Step| StepStatus { name: step.name.clone(), applied: records.applied_at(step) };
+        let status =
+            |step: &ZnodeMigrationStep| StepStatus { name: step.name.clone(), applied: records.applied_at(step) };
         Ok(self.steps.iter().map(status).collect())
     }
 

@@ -7,21 +7,21 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
-use super::reconcile::Reconciler;
+use super::reconcile::NodeReconciler;
 use super::spec::{NodeSpec, NodeStatus};
 use crate::common::error::{Error, LossReason};
 use crate::session::renewal::ensure_session;
 
 /// New data for the znode, and the channel on which to confirm the write.
-type DataUpdate = (Bytes, Reply);
+type DataUpdate = (Bytes, ReplySender);
 
-type Reply = oneshot::Sender<Result<(), Error>>;
+type ReplySender = oneshot::Sender<Result<(), Error>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
 #[derive(Debug)]
 pub(crate) struct KeepAliveGuard {
-    _remove_tx: mpsc::UnboundedSender<Reply>,
+    _remove_tx: mpsc::UnboundedSender<ReplySender>,
 }
 
 /// A handle to the task that keeps a znode in place. Dropping it deletes the znode in the background.
@@ -29,7 +29,7 @@ pub(crate) struct KeepAliveGuard {
 pub(crate) struct NodeKeeper {
     path: String,
     updates: mpsc::UnboundedSender<DataUpdate>,
-    remove_tx: mpsc::UnboundedSender<Reply>,
+    remove_tx: mpsc::UnboundedSender<ReplySender>,
     status: watch::Receiver<NodeStatus>,
 }
 
@@ -45,8 +45,8 @@ impl NodeKeeper {
         NodeKeeper { path, updates, remove_tx, status }
     }
 
-    /// Waits until the znode exists for the first time.
-    pub(crate) async fn established(&mut self) -> Result<(), Error> {
+    /// Waits until the znode exists for the first time, or returns the error that stopped the task.
+    pub(crate) async fn wait_until_created(&mut self) -> Result<(), Error> {
         match self.status.wait_for(|status| !matches!(status, NodeStatus::Absent)).await.as_deref() {
             Ok(NodeStatus::Ended(error)) => Err(error.clone()),
             Ok(_) => Ok(()),
@@ -70,18 +70,18 @@ impl NodeKeeper {
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
     /// written.
     pub(crate) fn set(&self, data: Bytes) -> impl Future<Output = Result<(), Error>> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_rx) = oneshot::channel();
         // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
         drop(self.updates.send((data, reply)));
-        async move { answer.await.unwrap_or_else(|_| Err(self.fatal_error())) }
+        async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) }
     }
 
     /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the
     /// delete.
     pub(crate) async fn remove(self) -> Result<(), Error> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_rx) = oneshot::channel();
         drop(self.remove_tx.send(reply));
-        answer.await.unwrap_or_else(|_| Err(self.fatal_error()))
+        reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error()))
     }
 
     /// Returns the error that stopped the task.
@@ -98,14 +98,14 @@ struct DesiredData {
     data: Bytes,
     updates: mpsc::UnboundedReceiver<DataUpdate>,
     /// The `set` callers that are waiting for their data, or newer data, to be written.
-    waiting: Vec<Reply>,
+    waiting: Vec<ReplySender>,
 }
 
 impl DesiredData {
     /// Applies all queued updates and returns the newest data.
     fn latest(&mut self) -> Bytes {
         while let Ok(set) = self.updates.try_recv() {
-            self.take(set);
+            self.apply_update(set);
         }
         self.data.clone()
     }
@@ -113,12 +113,12 @@ impl DesiredData {
     /// Waits for the next update.
     async fn changed(&mut self) {
         match self.updates.recv().await {
-            Some(set) => self.take(set),
+            Some(set) => self.apply_update(set),
             None => pending().await,
         }
     }
 
-    fn take(&mut self, (data, reply): DataUpdate) {
+    fn apply_update(&mut self, (data, reply): DataUpdate) {
         self.data = data;
         self.waiting.push(reply);
     }
@@ -133,10 +133,10 @@ impl DesiredData {
 async fn run(
     spec: NodeSpec,
     mut desired: DesiredData,
-    mut remove_rx: mpsc::UnboundedReceiver<Reply>,
+    mut remove_rx: mpsc::UnboundedReceiver<ReplySender>,
     status: watch::Sender<NodeStatus>,
 ) {
-    let mut reconciler = Reconciler::new(spec);
+    let mut reconciler = NodeReconciler::new(spec);
     tokio::select! {
         biased;
         request = remove_rx.recv() => {
@@ -158,7 +158,7 @@ async fn run(
 /// Data updates do not interrupt a reconcile step or a reconnect. Otherwise frequent updates could keep the task from
 /// ever reaching a new session.
 async fn reconcile_forever(
-    reconciler: &mut Reconciler,
+    reconciler: &mut NodeReconciler,
     desired: &mut DesiredData,
     status: &watch::Sender<NodeStatus>,
 ) -> Error {

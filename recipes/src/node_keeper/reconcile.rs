@@ -13,12 +13,12 @@ use tracing::debug;
 use super::spec::{NodeSpec, NodeStatus, OnConflict};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
 use crate::reliable_write::parents;
 
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
-pub(crate) struct Reconciler {
+pub(crate) struct NodeReconciler {
     spec: NodeSpec,
     /// The czxid of the znode that this reconciler owns, if known.
     czxid: Option<Zxid>,
@@ -31,17 +31,17 @@ pub(crate) struct Reconciler {
     /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
     /// znode, even if its session does.
     replaced: Option<Zxid>,
-    cleanup: Option<Cleanup>,
+    cleanup: Option<CleanupGuard>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     backoff: ResettingBackoff,
 }
 
-impl Reconciler {
+impl NodeReconciler {
     pub(crate) fn new(spec: NodeSpec) -> Self {
         let backoff = ResettingBackoff::new();
         let (in_doubt, is_synced, was_established) = (false, false, false);
-        Reconciler {
+        NodeReconciler {
             spec,
             czxid: None,
             in_doubt,
@@ -180,14 +180,15 @@ impl Reconciler {
         self.arm_cleanup();
     }
 
-    /// Arms the cleanup that deletes the znode on drop. An existing `Cleanup` is retargeted instead of replaced,
+    /// Arms the cleanup that deletes the znode on drop. An existing `CleanupGuard` is retargeted instead of replaced,
     /// because dropping it would run it.
     fn arm_cleanup(&mut self) {
         let target = self.target();
         match &mut self.cleanup {
             Some(cleanup) => cleanup.retarget(target),
             None => {
-                self.cleanup = Some(Cleanup::arm_for(&self.spec.client, self.spec.mode, target).retry_after_expiry());
+                self.cleanup =
+                    Some(CleanupGuard::arm_for(&self.spec.client, self.spec.mode, target).retry_after_expiry());
             }
         }
     }
@@ -210,7 +211,7 @@ impl Reconciler {
     /// Disarms the cleanup, unless an unconfirmed create may have been applied.
     fn disarm_cleanup(&mut self) {
         if !self.in_doubt {
-            self.cleanup.take().into_iter().for_each(Cleanup::disarm);
+            self.cleanup.take().into_iter().for_each(CleanupGuard::disarm);
         }
     }
 

@@ -7,7 +7,7 @@ use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::CreateMode;
 
 use crate::common::error::Error;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 
 /// How to handle a znode that another session has already created at the same path.
 ///
@@ -18,9 +18,9 @@ use crate::reliable_write::parents::Parents;
 /// # let server = Server::start().await?;
 /// # let client = Client::connect(server.connect_string()).await?;
 /// # let other = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{PersistentNode, NodeStatus, OnConflict, presence::NodeKind};
-/// let old = PersistentNode::start("/owner", NodeKind::Ephemeral, "old").on(&client).await?;
-/// let new = PersistentNode::start("/owner", NodeKind::Ephemeral, "new")
+/// use menagerie_recipes::{PersistentNode, NodeStatus, OnConflict, persistent_node::PersistentNodeKind};
+/// let old = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "old").on(&client).await?;
+/// let new = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "new")
 ///     .on(&other)
 ///     .on_conflict(OnConflict::Replace)
 ///     .await?;
@@ -79,7 +79,7 @@ pub(crate) struct NodeSpec {
     /// The znode's TTL: how long it survives without writes or children. `None` means no TTL.
     pub(crate) ttl: Option<Duration>,
     pub(crate) data: Bytes,
-    pub(crate) parents: Parents,
+    pub(crate) parents: ParentPolicy,
     pub(crate) on_conflict: OnConflict,
 }
 

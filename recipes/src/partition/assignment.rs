@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::fnv::Fnv;
+use crate::common::fnv::FnvHasher;
 
 /// The latest assignment, as computed by this member. Other members may see it slightly earlier or later.
 ///
@@ -22,7 +22,7 @@ use crate::common::fnv::Fnv;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub struct Assignment {
+pub struct PartitionAssignment {
     /// The number of assignments that this member has computed. It is 0 before the first one.
     pub round: u64,
     /// The IDs of the members that the items were divided among, sorted.
@@ -42,7 +42,7 @@ pub(super) struct PartitionMember {
 }
 
 /// The number of items that a member can still take.
-struct Capacity {
+struct MemberCapacity {
     remaining: usize,
     /// Whether the member's fair share has a fractional part, which allows it one extra item.
     may_round_up: bool,
@@ -80,7 +80,7 @@ pub(super) fn assign_items<'a>(
 }
 
 /// Returns each member's fair share, rounded down, and the number of items left over by the rounding.
-fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<Capacity>, usize) {
+fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<MemberCapacity>, usize) {
     let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let mut spare = items;
     let capacities = members.iter().map(|member| {
@@ -88,7 +88,7 @@ fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<Capacity>, usiz
         // The cast is lossless because a share is at most `items`. If the total weight is 0, every share is 0.
         let remaining = part.checked_div(all).unwrap_or(0) as usize;
         spare -= remaining;
-        Capacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
+        MemberCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
     });
     (capacities.collect(), spare)
 }
@@ -96,12 +96,12 @@ fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<Capacity>, usiz
 /// Hashes an (item, member) pair. The function must never change, because members running different releases have to
 /// compute the same assignment.
 fn score(item: &str, member: &str) -> u64 {
-    let mut sum = Fnv::new();
+    let mut sum = FnvHasher::new();
     // Names cannot contain a slash, so different pairs never produce the same input.
     for part in [item, "/", member] {
         sum.add(part.as_bytes());
     }
-    let Fnv(hash) = sum;
+    let FnvHasher(hash) = sum;
     // FNV's high bits depend only weakly on the last bytes, so mix them with the `MurmurHash3` finalizer.
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);

@@ -1,5 +1,5 @@
-//! A member's background task, which tracks the membership, computes the assignment and runs one `ItemTask` per item
-//! assigned to this member.
+//! A member's background task, which tracks the membership, computes the assignment and runs one `PartitionItemTask`
+//! per item assigned to this member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -11,9 +11,9 @@ use menagerie_core::client::Client;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
-use super::assignment::{Assignment, assign_items};
-use super::item_task::{ItemTask, MemberOptions, OfferSender};
-use super::membership::{Membership, MembershipStream};
+use super::assignment::{PartitionAssignment, assign_items};
+use super::item_task::{OfferSender, PartitionItemTask, PartitionMemberOptions};
+use super::membership::{MembershipSnapshot, MembershipStream};
 use super::share::RecallSignal;
 use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
@@ -25,24 +25,24 @@ pub(super) enum AssignorCommand {
     Leave(oneshot::Sender<Result<(), Error>>),
 }
 
-/// The future of an `ItemTask`. Resolves to the item's name and the task's outcome.
+/// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.
 type ItemFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
 
-pub(super) struct Assignor {
+pub(super) struct PartitionAssignor {
     /// This member's znode in the `members` directory.
     pub(super) node: NodeKeeper,
     pub(super) membership_stream: MembershipStream,
     /// The latest value from the membership stream.
-    pub(super) membership: Membership,
-    pub(super) options: Arc<MemberOptions>,
+    pub(super) membership: MembershipSnapshot,
+    pub(super) options: Arc<PartitionMemberOptions>,
     /// All items of the partition, including the items assigned to other members.
     pub(super) items: BTreeSet<String>,
-    pub(super) item_tasks: ItemTasks,
-    pub(super) assignment: watch::Sender<Assignment>,
+    pub(super) item_tasks: PartitionItemTasks,
+    pub(super) assignment: watch::Sender<PartitionAssignment>,
 }
 
-/// The running `ItemTask`s of one member.
-pub(super) struct ItemTasks {
+/// The running `PartitionItemTask`s of one member.
+pub(super) struct PartitionItemTasks {
     /// The channel that delivers shares to the application.
     pub(super) offers: OfferSender,
     /// The items currently assigned to this member.
@@ -52,9 +52,9 @@ pub(super) struct ItemTasks {
     recalls: BTreeMap<String, watch::Sender<bool>>,
 }
 
-impl ItemTasks {
+impl PartitionItemTasks {
     pub(super) fn new(offers: OfferSender) -> Self {
-        ItemTasks {
+        PartitionItemTasks {
             offers,
             assigned_items: BTreeSet::new(),
             running: FuturesUnordered::new(),
@@ -71,7 +71,7 @@ impl ItemTasks {
     }
 
     /// Starts a task for `item` unless one is already running. A recalled task must finish before it is restarted.
-    fn start(&mut self, item: String, client: &Client, options: &Arc<MemberOptions>) {
+    fn start(&mut self, item: String, client: &Client, options: &Arc<PartitionMemberOptions>) {
         // If the session has ended, the membership stream soon yields a new one, which restarts all tasks.
         if client.state().is_final() || self.recalls.contains_key(&item) {
             return;
@@ -79,7 +79,7 @@ impl ItemTasks {
         let (recall, recalled) = watch::channel(false);
         self.recalls.insert(item.clone(), recall);
         let (client, options, offers) = (client.clone(), Arc::clone(options), self.offers.clone());
-        let task = ItemTask { client, item, options, recall: RecallSignal(recalled), offers };
+        let task = PartitionItemTask { client, item, options, recall: RecallSignal(recalled), offers };
         self.running.push(Box::pin(async move {
             let outcome = task.run().await;
             (task.item, outcome)
@@ -93,7 +93,7 @@ impl ItemTasks {
     }
 }
 
-impl Assignor {
+impl PartitionAssignor {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<AssignorCommand>) {
         let mut status = self.node.status();
@@ -141,7 +141,7 @@ impl Assignor {
     }
 
     fn rebalance(&mut self) {
-        let Membership { client, members } = &self.membership;
+        let MembershipSnapshot { client, members } = &self.membership;
         let (id, session) = (&self.options.id, client.session_id());
         // Compare the session too: another session may own this ID while this member waits for it.
         let is_registered = members.iter().any(|member| member.id == *id && member.session == session);
@@ -153,8 +153,11 @@ impl Assignor {
             .collect();
         let member_ids = members.iter().map(|member| member.id.clone()).collect();
         self.assignment.send_modify(|assignment| {
-            *assignment =
-                Assignment { round: assignment.round + 1, members: member_ids, items: BTreeSet::clone(&assigned_items) }
+            *assignment = PartitionAssignment {
+                round: assignment.round + 1,
+                members: member_ids,
+                items: BTreeSet::clone(&assigned_items),
+            }
         });
         self.item_tasks.set_assigned(assigned_items.clone());
         for item in assigned_items {

@@ -9,23 +9,23 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
-use super::share::{RecallSignal, ReleaseReply, Share, ShareOffer};
+use super::share::{PartitionShareGuard, RecallSignal, ReleaseReply, ShareOffer};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
-use crate::guard::held::Held;
+use crate::guard::held::HeldResource;
 use crate::guard::monitor::LossPolicy;
-use crate::reliable_write::parents::Parents;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
 
 /// The options that apply to all items of one member.
 #[derive(Debug)]
-pub(super) struct MemberOptions {
+pub(super) struct PartitionMemberOptions {
     /// The parent znode of the items' locks.
     pub(super) directory: String,
     /// The member's ID, stored in its lock znodes for operators to read.
     pub(super) id: String,
-    pub(super) parents: Parents,
+    pub(super) parents: ParentPolicy,
     pub(super) loss_policy: LossPolicy,
     pub(super) release_within: Option<Duration>,
     pub(super) rebalance_delay: Duration,
@@ -35,22 +35,22 @@ pub(super) struct MemberOptions {
 pub(super) type OfferSender = mpsc::UnboundedSender<Result<ShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
-pub(super) struct ItemTask {
+pub(super) struct PartitionItemTask {
     pub(super) client: Client,
     pub(super) item: String,
-    pub(super) options: Arc<MemberOptions>,
+    pub(super) options: Arc<PartitionMemberOptions>,
     pub(super) recall: RecallSignal,
     pub(super) offers: OfferSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
 struct ReleasedShare {
-    held: Held,
+    held: HeldResource,
     reply: Option<ReleaseReply>,
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
-struct ReleaseOnDrop(Weak<Held>);
+struct ReleaseOnDrop(Weak<HeldResource>);
 
 impl Drop for ReleaseOnDrop {
     fn drop(&mut self) {
@@ -60,7 +60,7 @@ impl Drop for ReleaseOnDrop {
     }
 }
 
-impl ItemTask {
+impl PartitionItemTask {
     /// Acquires the item, offers it as a share, and ensures that it is released after a recall.
     ///
     /// Also returns if the application releases the share without a recall. Dropping the future ends any outstanding
@@ -95,25 +95,26 @@ impl ItemTask {
         }
     }
 
-    async fn acquire(&self) -> Result<Held, Error> {
-        let MemberOptions { directory, id, parents, loss_policy, .. } = &*self.options;
+    async fn acquire(&self) -> Result<HeldResource, Error> {
+        let PartitionMemberOptions { directory, id, parents, loss_policy, .. } = &*self.options;
         let mut options = AcquireOptions {
             payload: Bytes::copy_from_slice(id.as_bytes()),
             parents: Some(*parents),
             ..AcquireOptions::new(Some(self.client.clone()), path::join(directory, &self.item), "partition")
         };
         options.hold_options.loss_policy = *loss_policy;
-        options.wait(Naming::Curator).await
+        options.wait(LockNaming::Curator).await
     }
 
     /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
     /// revoked.
-    async fn offer_share(&self, held: Held) -> Option<ReleasedShare> {
+    async fn offer_share(&self, held: HeldResource) -> Option<ReleasedShare> {
         let held = Arc::new(held);
         let _release_on_drop = ReleaseOnDrop(Arc::downgrade(&held));
-        let (share, mut on_release) = Share::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
+        let (share, mut on_release) =
+            PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = ShareOffer::new(share);
-        // A failed send means that `Shares` was dropped, so the assignor is stopping too.
+        // A failed send means that `PartitionShareStream` was dropped, so the assignor is stopping too.
         drop(self.offers.send(Ok(offer.clone())));
         let reply = tokio::select! {
             biased;
@@ -135,7 +136,7 @@ impl ItemTask {
         Some(ReleasedShare { held, reply: reply.ok() })
     }
 
-    async fn recalled_or_lost(&self, held: &Held) {
+    async fn recalled_or_lost(&self, held: &HeldResource) {
         tokio::select! {
             biased;
             () = self.recall.wait() => {}

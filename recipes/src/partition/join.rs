@@ -9,22 +9,23 @@ use menagerie_core::wire::{CreateMode, path};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, debug_span};
 
-use super::Shares;
-use super::assignment::Assignment;
-use super::assignor::{Assignor, ItemTasks};
-use super::item_task::MemberOptions;
-use super::membership::{Membership, watch_members};
+use super::PartitionShareStream;
+use super::assignment::PartitionAssignment;
+use super::assignor::{PartitionAssignor, PartitionItemTasks};
+use super::item_task::PartitionMemberOptions;
+use super::membership::{MembershipSnapshot, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossPolicy;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeSpec, OnConflict};
-use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
 
-/// Long enough to batch processes that start together, and short enough to go unnoticed by users.
+/// The default delay between a membership change and the rebalance. It is long enough to batch processes that start
+/// together, and short enough to go unnoticed by users.
 const DEFAULT_REBALANCE_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -35,7 +36,8 @@ const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// use std::time::Duration;
 /// use menagerie_recipes::Partition;
 /// let partition = Partition::at("/shards").on(&client);
-/// let large = partition.join("large", ["a", "b", "c", "d"]).weight(3).rebalance_delay(Duration::from_millis(20)).await?;
+/// let large =
+///     partition.join("large", ["a", "b", "c", "d"]).weight(3).rebalance_delay(Duration::from_millis(20)).await?;
 /// let small = partition.join("small", ["a", "b", "c", "d"]).await?;
 /// small.assignment().wait_for(|assignment| assignment.items.len() == 1).await?;
 /// # drop(large);
@@ -43,7 +45,7 @@ const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the member does not join until this is awaited"]
-pub struct Join {
+pub struct PartitionJoinBuilder {
     client: Option<Client>,
     path: String,
     id: String,
@@ -52,14 +54,14 @@ pub struct Join {
     rebalance_delay: Duration,
     release_within: Option<Duration>,
     loss_policy: LossPolicy,
-    parents: Parents,
+    parents: ParentPolicy,
     on_conflict: OnConflict,
     timeout: Option<Duration>,
 }
 
-impl Join {
+impl PartitionJoinBuilder {
     pub(super) fn new(client: Option<Client>, path: String, id: String, items: Vec<String>) -> Self {
-        Join {
+        PartitionJoinBuilder {
             client,
             path,
             id,
@@ -68,7 +70,7 @@ impl Join {
             rebalance_delay: DEFAULT_REBALANCE_DELAY,
             release_within: Some(DEFAULT_RELEASE_TIMEOUT),
             loss_policy: LossPolicy::default(),
-            parents: Parents::default(),
+            parents: ParentPolicy::default(),
             on_conflict: OnConflict::default(),
             timeout: None,
         }
@@ -117,8 +119,17 @@ impl Join {
 
     parents_and_timeout!();
 
-    async fn join(self) -> Result<Shares, Error> {
-        let Join { path: root, id, parents, on_conflict, rebalance_delay, loss_policy, release_within, .. } = self;
+    async fn join(self) -> Result<PartitionShareStream, Error> {
+        let PartitionJoinBuilder {
+            path: root,
+            id,
+            parents,
+            on_conflict,
+            rebalance_delay,
+            loss_policy,
+            release_within,
+            ..
+        } = self;
         check_name(&id)?;
         let items = check_items(self.items)?;
         let client = ambient::resolve(self.client, &root).await?;
@@ -126,27 +137,27 @@ impl Join {
         let (path, mode, data) = (path::join(&members, &id), CreateMode::Ephemeral, self.weight.to_string().into());
         let mut node =
             NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl: None, data, parents, on_conflict });
-        node.established().await?;
+        node.wait_until_created().await?;
         let member_path = node.path().to_owned();
 
         let directory = path::join(&root, "items");
-        let options = MemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
+        let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
         let (offer_sender, offers) = mpsc::unbounded_channel();
         let (commands, command_receiver) = mpsc::unbounded_channel();
-        let (assignment, assignment_receiver) = watch::channel(Assignment::default());
+        let (assignment, assignment_receiver) = watch::channel(PartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
-        let (options, item_tasks) = (Arc::new(options), ItemTasks::new(offer_sender));
-        let membership = Membership { client: client.clone(), members: Vec::new() };
+        let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
+        let membership = MembershipSnapshot { client: client.clone(), members: Vec::new() };
         client.spawn(
-            Assignor { node, membership_stream, membership, options, items, item_tasks, assignment }
+            PartitionAssignor { node, membership_stream, membership, options, items, item_tasks, assignment }
                 .run(command_receiver),
         );
-        Ok(Shares::new(member_path, offers, commands, assignment_receiver))
+        Ok(PartitionShareStream::new(member_path, offers, commands, assignment_receiver))
     }
 }
 
-impl IntoFuture for Join {
-    type Output = Result<Shares, Error>;
+impl IntoFuture for PartitionJoinBuilder {
+    type Output = Result<PartitionShareStream, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Waits until the member's znode exists. Its shares arrive later.
@@ -159,7 +170,7 @@ impl IntoFuture for Join {
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("partition.join", path = self.path, id = self.id);
-        let bound = WaitTimeout::new("partition", self.client.as_ref(), &self.path, self.timeout);
-        Box::pin(async move { bound.apply(self.join()).await }.instrument(span))
+        let wait_timeout = WaitTimeout::new("partition", self.client.as_ref(), &self.path, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.join()).await }.instrument(span))
     }
 }

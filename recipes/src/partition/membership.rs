@@ -13,7 +13,7 @@ use crate::session::renewal::ensure_session;
 use crate::watch::children::ChildrenCache;
 
 /// The members of a partition at one point in time.
-pub(super) struct Membership {
+pub(super) struct MembershipSnapshot {
     /// The client of the session in which the members were read.
     pub(super) client: Client,
     pub(super) members: Vec<PartitionMember>,
@@ -22,7 +22,7 @@ pub(super) struct Membership {
 /// A stream that yields the member list whenever the membership or the session changes.
 ///
 /// It ends after an error. Session expiry is not an error: the stream continues in a new session.
-pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<Membership, Error>> + Send>>;
+pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<MembershipSnapshot, Error>> + Send>>;
 
 /// Watches the directory `members`. After a change, waits for `rebalance_delay` before rereading it, so that further
 /// changes are batched.
@@ -39,7 +39,7 @@ struct MembershipWatcher {
 }
 
 impl MembershipWatcher {
-    async fn next(&mut self) -> Result<Membership, Error> {
+    async fn next(&mut self) -> Result<MembershipSnapshot, Error> {
         loop {
             // Resolves immediately if the directory has not been read in this session yet.
             self.children.changed().await;
@@ -57,7 +57,7 @@ impl MembershipWatcher {
             let members: Vec<_> = found.map(|(id, data, stat)| parse_member(id, data, stat.ephemeral_owner)).collect();
             if self.last_yielded.as_ref() != Some(&members) {
                 self.last_yielded = Some(members.clone());
-                return Ok(Membership { client: self.children.client().clone(), members });
+                return Ok(MembershipSnapshot { client: self.children.client().clone(), members });
             }
         }
     }

@@ -18,9 +18,9 @@
 //!
 //! # Guarantees
 //!
-//! While a [`Share`] is valid, no other member has a share of the same item.
-//! [`Held::valid_until`](crate::Held::valid_until) describes the one exception. Once the members and items stop
-//! changing, each item is eventually held by the member that it is assigned to.
+//! While a [`PartitionShareGuard`] is valid, no other member has a share of the same item.
+//! [`HeldResource::valid_until`](crate::HeldResource::valid_until) describes the one exception. Once the members and
+//! items stop changing, each item is eventually held by the member that it is assigned to.
 //!
 //! Each member computes the assignment locally from the IDs and weights of the current members. All members get the
 //! same result, provided that they use the same items. Each member gets its fair share, rounded up or down. When a
@@ -29,21 +29,21 @@
 //! # Failure handling
 //!
 //! - If a member dies, its items go to the other members once its session expires.
-//! - If a running member's session expires, it loses all its shares (see [`Held::lost`](crate::Held::lost)) and rejoins
-//!   automatically.
+//! - If a running member's session expires, it loses all its shares (see
+//!   [`HeldResource::lost`](crate::HeldResource::lost)) and rejoins automatically.
 //! - If a member is only disconnected, it gets the same items again, with the same fencing tokens, after it releases
 //!   the shares that were reported as lost.
 //! - A holder that is slow to release an item does not delay the handover of other items.
 //!
 //! # Fencing
 //!
-//! Each item is fenced separately. Use [`Share::fenced`] for writes to znodes, and [`Held::token`](crate::Held::token)
-//! for external resources.
+//! Each item is fenced separately. Use [`PartitionShareGuard::fenced`] for writes to znodes, and
+//! [`HeldResource::token`](crate::HeldResource::token) for external resources.
 //!
 //! # Cancel safety
 //!
-//! Any future or handle can be dropped at any point without leaving a znode or watch behind. Dropping [`Shares`]
-//! releases its shares in the background.
+//! Any future or handle can be dropped at any point without leaving a znode or watch behind. Dropping
+//! [`PartitionShareStream`] releases its shares in the background.
 //!
 //! # Znode layout
 //!
@@ -59,15 +59,15 @@
 
 mod assignment;
 mod assignor;
-mod bound_partition;
+mod handle;
 mod item_task;
 mod join;
 mod membership;
 mod share;
 mod shares;
 
-pub use assignment::Assignment;
-pub use bound_partition::{BoundPartition, Partition};
-pub use join::Join;
-pub use share::Share;
-pub use shares::{MemberHandle, Shares};
+pub use assignment::PartitionAssignment;
+pub use handle::{Partition, PartitionHandle};
+pub use join::PartitionJoinBuilder;
+pub use share::PartitionShareGuard;
+pub use shares::{PartitionMemberHandle, PartitionShareStream};

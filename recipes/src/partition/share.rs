@@ -6,18 +6,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{oneshot, watch};
 
 use crate::common::error::{Error, LossReason};
-use crate::guard::fence::Fenced;
-use crate::guard::held::Held;
+use crate::guard::fence::FencedMulti;
+use crate::guard::held::HeldResource;
 
 /// The channel on which the outcome of a release is sent.
 pub(super) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
 
-/// A guard for an item that this member holds exclusively. Dereferences to [`Held`].
+/// A guard for an item that this member holds exclusively. Dereferences to [`HeldResource`].
 ///
-/// Dropping the share releases the item in the background. [`Share::release`] also waits for the outcome.
+/// Dropping the share releases the item in the background. [`PartitionShareGuard::release`] also waits for the outcome.
 ///
-/// Release the share when it is [recalled](Share::recalled). If you release it earlier, the item is still assigned to
-/// this member, so a new share for it arrives after the rebalance delay.
+/// Release the share when it is [recalled](PartitionShareGuard::recalled). If you release it earlier, the item is still
+/// assigned to this member, so a new share for it arrives after the rebalance delay.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -34,20 +34,24 @@ pub(super) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping a share releases its item"]
-pub struct Share {
+pub struct PartitionShareGuard {
     item: String,
     // Must be declared, and so dropped, before `released`: closing that channel signals that this `Arc` is gone.
-    held: Arc<Held>,
+    held: Arc<HeldResource>,
     recall: RecallSignal,
     released: oneshot::Sender<ReleaseReply>,
 }
 
-impl Share {
+impl PartitionShareGuard {
     /// Creates a share and a receiver for its release. The receiver yields the reply channel after `release`, or an
     /// error if the share is dropped.
-    pub(super) fn new(item: String, held: Arc<Held>, recall: RecallSignal) -> (Self, oneshot::Receiver<ReleaseReply>) {
+    pub(super) fn new(
+        item: String,
+        held: Arc<HeldResource>,
+        recall: RecallSignal,
+    ) -> (Self, oneshot::Receiver<ReleaseReply>) {
         let (released, on_release) = oneshot::channel();
-        (Share { item, held, recall, released }, on_release)
+        (PartitionShareGuard { item, held, recall, released }, on_release)
     }
 
     /// Returns the item's name.
@@ -58,14 +62,14 @@ impl Share {
     /// Returns a future that resolves when the item is reassigned or this member is leaving.
     ///
     /// Finish your work on the item and release the share. If that takes longer than
-    /// [`Join::release_within`](super::Join::release_within), the share is lost with [`LossReason::Revoked`]. A recall
-    /// is never withdrawn.
+    /// [`PartitionJoinBuilder::release_within`](super::PartitionJoinBuilder::release_within), the share is lost with
+    /// [`LossReason::Revoked`]. A recall is never withdrawn.
     pub fn recalled(&self) -> impl Future<Output = ()> + Send + Sync + use<> {
         let recall = self.recall.clone();
         async move { recall.wait().await }
     }
 
-    /// Returns `true` if the share has been recalled. See [`Share::recalled`].
+    /// Returns `true` if the share has been recalled. See [`PartitionShareGuard::recalled`].
     pub fn is_recalled(&self) -> bool {
         self.recall.is_set()
     }
@@ -83,7 +87,7 @@ impl Share {
     /// share.fenced().set_data("/offset", "17", Version::Any).commit().await?;
     /// # Ok(()) });
     /// ```
-    pub fn fenced(&self) -> Fenced {
+    pub fn fenced(&self) -> FencedMulti {
         self.held.fenced()
     }
 
@@ -97,7 +101,7 @@ impl Share {
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let Share { held, released, .. } = self;
+        let PartitionShareGuard { held, released, .. } = self;
         let (lost, path) = (held.lost(), held.path().to_owned());
         drop(held);
         let (reply, outcome) = oneshot::channel();
@@ -110,22 +114,23 @@ impl Share {
     }
 }
 
-impl Deref for Share {
-    type Target = Held;
+impl Deref for PartitionShareGuard {
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }
 
-/// A signal that an item has been reassigned. The assignor holds the sender, and dropping it also counts as a recall.
+/// A signal that a share must be released, because its item was reassigned or the member is leaving. The assignor holds
+/// the sender, and dropping it also counts as a recall.
 #[derive(Debug, Clone)]
 pub(super) struct RecallSignal(pub(super) watch::Receiver<bool>);
 
 impl RecallSignal {
     pub(super) async fn wait(&self) {
         // An error means that the assignor has stopped, which counts as a recall.
-        drop(self.0.clone().wait_for(|called| *called).await);
+        drop(self.0.clone().wait_for(|is_recalled| *is_recalled).await);
     }
 
     pub(super) fn is_set(&self) -> bool {
@@ -135,15 +140,15 @@ impl RecallSignal {
 
 /// A share that is queued for the application. It can be withdrawn until the application receives it.
 #[derive(Debug, Clone)]
-pub(super) struct ShareOffer(Arc<Mutex<Option<Share>>>);
+pub(super) struct ShareOffer(Arc<Mutex<Option<PartitionShareGuard>>>);
 
 impl ShareOffer {
-    pub(super) fn new(share: Share) -> Self {
+    pub(super) fn new(share: PartitionShareGuard) -> Self {
         ShareOffer(Arc::new(Mutex::new(Some(share))))
     }
 
     /// Takes the share out, either to deliver or to withdraw it. Only the first call returns `Some`.
-    pub(super) fn take(&self) -> Option<Share> {
+    pub(super) fn take(&self) -> Option<PartitionShareGuard> {
         // Poisoning is ignored: a panic cannot leave the `Option` inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

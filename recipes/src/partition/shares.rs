@@ -8,8 +8,8 @@ use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::Share;
-use super::assignment::Assignment;
+use super::PartitionShareGuard;
+use super::assignment::PartitionAssignment;
 use super::assignor::AssignorCommand;
 use super::share::ShareOffer;
 use crate::common::error::{Error, LossReason};
@@ -26,7 +26,7 @@ use crate::guard::monitor::LossSignal;
 /// lock. Session expiry is not an error.
 ///
 /// Dropping this value leaves the partition in the background and ends its shares with [`LossReason::Released`]. Use
-/// [`Shares::leave`] to let the work on them finish first.
+/// [`PartitionShareStream::leave`] to let the work on them finish first.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -42,22 +42,22 @@ use crate::guard::monitor::LossSignal;
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping this value leaves the partition"]
-pub struct Shares {
+pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
     offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
     commands: mpsc::UnboundedSender<AssignorCommand>,
-    assignment: watch::Receiver<Assignment>,
+    assignment: watch::Receiver<PartitionAssignment>,
 }
 
-impl Shares {
+impl PartitionShareStream {
     pub(super) fn new(
         path: String,
         offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
         commands: mpsc::UnboundedSender<AssignorCommand>,
-        assignment: watch::Receiver<Assignment>,
+        assignment: watch::Receiver<PartitionAssignment>,
     ) -> Self {
-        Shares { path, offers, commands, assignment }
+        PartitionShareStream { path, offers, commands, assignment }
     }
 
     /// Returns the ID that this member joined with.
@@ -66,7 +66,7 @@ impl Shares {
     }
 
     /// Returns a receiver that tracks this member's assignment.
-    pub fn assignment(&self) -> watch::Receiver<Assignment> {
+    pub fn assignment(&self) -> watch::Receiver<PartitionAssignment> {
         self.assignment.clone()
     }
 
@@ -81,29 +81,29 @@ impl Shares {
     }
 
     /// Returns a handle for controlling this member while [`run`](Self::run) borrows it.
-    pub fn handle(&self) -> MemberHandle {
-        MemberHandle { commands: self.commands.downgrade(), assignment: self.assignment.clone() }
+    pub fn handle(&self) -> PartitionMemberHandle {
+        PartitionMemberHandle { commands: self.commands.downgrade(), assignment: self.assignment.clone() }
     }
 
     /// Calls `work` for each share and runs the returned futures concurrently.
     ///
     /// All futures run on the current async task. Spawn from `work` to use more cores.
     ///
-    /// A future should finish when its share is [recalled](Share::recalled). Otherwise it is dropped after
-    /// [`Join::release_within`](super::Join::release_within). If the share is lost, the future is dropped at its next
-    /// await point. If the future finishes without a recall, `work` is called for the item again after the rebalance
-    /// delay.
+    /// A future should finish when its share is [recalled](PartitionShareGuard::recalled). Otherwise it is dropped
+    /// after [`PartitionJoinBuilder::release_within`](super::PartitionJoinBuilder::release_within). If the share is
+    /// lost, the future is dropped at its next await point. If the future finishes without a recall, `work` is called
+    /// for the item again after the rebalance delay.
     ///
     /// This method returns only if the membership fails permanently, and the return value is the cause.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the work and releases its shares. For a graceful shutdown, use
-    /// [`Shares::run_until`].
-    pub async fn run<W: Future<Output = ()>>(&mut self, mut work: impl FnMut(Share) -> W) -> Error {
+    /// [`PartitionShareStream::run_until`].
+    pub async fn run<W: Future<Output = ()>>(&mut self, mut work: impl FnMut(PartitionShareGuard) -> W) -> Error {
         self.drive_work(&mut FuturesUnordered::new(), |share| while_held(share.lost(), work(share))).await
     }
 
-    /// Like [`Shares::run`], but leaves the partition gracefully when `shutdown` resolves.
+    /// Like [`PartitionShareStream::run`], but leaves the partition gracefully when `shutdown` resolves.
     ///
     /// All shares are recalled, and each is released to the other members when its work finishes. This method returns
     /// after the last one is released.
@@ -117,9 +117,9 @@ impl Shares {
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// # let (on_start, mut started) = tokio::sync::mpsc::unbounded_channel();
     /// # let shutdown = async { drop(started.recv().await) };
-    /// use menagerie_recipes::{Partition, partition::Share};
+    /// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
     /// let shares = Partition::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
-    /// let work = |share: Share| {
+    /// let work = |share: PartitionShareGuard| {
     /// #   let on_start = on_start.clone();
     ///     async move {
     ///         println!("working on {}", share.item());
@@ -132,11 +132,11 @@ impl Shares {
     /// ```
     ///
     /// # Errors
-    /// Returns the error that ended the membership, or an error of [`Shares::leave`].
+    /// Returns the error that ended the membership, or an error of [`PartitionShareStream::leave`].
     pub async fn run_until<W: Future<Output = ()>>(
         mut self,
         shutdown: impl Future<Output = ()>,
-        mut work: impl FnMut(Share) -> W,
+        mut work: impl FnMut(PartitionShareGuard) -> W,
     ) -> Result<(), Error> {
         let mut running = FuturesUnordered::new();
         tokio::select! {
@@ -157,7 +157,7 @@ impl Shares {
     async fn drive_work<W: Future<Output = ()>>(
         &mut self,
         running: &mut FuturesUnordered<W>,
-        mut start: impl FnMut(Share) -> W,
+        mut start: impl FnMut(PartitionShareGuard) -> W,
     ) -> Error {
         loop {
             tokio::select! {
@@ -203,8 +203,8 @@ impl Shares {
     }
 }
 
-impl Stream for Shares {
-    type Item = Result<Share, Error>;
+impl Stream for PartitionShareStream {
+    type Item = Result<PartitionShareGuard, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
@@ -231,30 +231,30 @@ async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
     }
 }
 
-/// A handle for controlling a running member, created by [`Shares::handle`].
+/// A handle for controlling a running member, created by [`PartitionShareStream::handle`].
 ///
 /// The handle does not keep the member in the partition.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Partition, partition::Share};
+/// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
 /// let shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// let member = shares.handle();
 /// let shutdown = async {
 ///     member.set_items(["red", "blue"]).ok(); // every member must make the same change
 ///     member.assignment().wait_for(|assignment| assignment.items.len() == 2).await.ok();
 /// };
-/// shares.run_until(shutdown, async |share: Share| share.recalled().await).await?;
+/// shares.run_until(shutdown, async |share: PartitionShareGuard| share.recalled().await).await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct MemberHandle {
+pub struct PartitionMemberHandle {
     commands: mpsc::WeakUnboundedSender<AssignorCommand>,
-    assignment: watch::Receiver<Assignment>,
+    assignment: watch::Receiver<PartitionAssignment>,
 }
 
-impl MemberHandle {
-    /// Same as [`Shares::set_items`].
+impl PartitionMemberHandle {
+    /// Same as [`PartitionShareStream::set_items`].
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if an item is not a valid znode name. The items are then unchanged.
@@ -268,7 +268,7 @@ impl MemberHandle {
     }
 
     /// Returns a receiver that tracks this member's assignment.
-    pub fn assignment(&self) -> watch::Receiver<Assignment> {
+    pub fn assignment(&self) -> watch::Receiver<PartitionAssignment> {
         self.assignment.clone()
     }
 }

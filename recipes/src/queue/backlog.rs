@@ -15,7 +15,7 @@ use super::child_tracker::{ChildChange, ChildTracker};
 use super::config::QueueConfig;
 use super::item_index::ItemIndex;
 use super::item_name::ItemSortKey;
-use super::layout::Layout;
+use super::layout::QueueLayout;
 use crate::common::error::Error;
 use crate::common::random;
 
@@ -26,32 +26,32 @@ const CONTENTION_WINDOW: usize = 16;
 /// The number of takes for which a consumer assumes contention after it loses a race for an item.
 const CONTENDED_TAKES: usize = 64;
 
-/// The `Backlog` that is shared by all concurrent takes on a queue handle and its clones.
+/// The `BacklogCache` that is shared by all concurrent takes on a queue handle and its clones.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SharedBacklog(Arc<Mutex<BacklogSlot>>);
 
 #[derive(Debug, Default)]
 struct BacklogSlot {
-    shared: Weak<Backlog>,
+    shared: Weak<BacklogCache>,
     /// Keeps the backlog alive between a successful take and the next one. A take that finds nothing or is cancelled
     /// does not set this, so it leaves no watch behind.
-    retained: Option<Arc<Backlog>>,
+    retained: Option<Arc<BacklogCache>>,
 }
 
 impl SharedBacklog {
     /// Returns the backlog for a new take, reusing the current one if it has the same session and paths.
-    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<Backlog> {
+    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<BacklogCache> {
         let mut slot = self.slot();
-        let scope = BacklogScope::new(config, client);
+        let scope = BacklogCacheKey::new(config, client);
         let existing =
             slot.retained.take().or_else(|| slot.shared.upgrade()).filter(|existing| existing.scope == scope);
-        let backlog = existing.unwrap_or_else(|| Arc::new(Backlog::new(scope)));
+        let backlog = existing.unwrap_or_else(|| Arc::new(BacklogCache::new(scope)));
         slot.shared = Arc::downgrade(&backlog);
         backlog
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
-    pub(super) fn retain(&self, backlog: &Arc<Backlog>) {
+    pub(super) fn retain(&self, backlog: &Arc<BacklogCache>) {
         self.slot().retained = Some(Arc::clone(backlog));
     }
 
@@ -63,31 +63,32 @@ impl SharedBacklog {
 
 /// The session, paths and layout for which a backlog is valid.
 #[derive(Debug, PartialEq, Eq)]
-struct BacklogScope {
+struct BacklogCacheKey {
     session: i64,
     items: String,
     locks: String,
-    layout: Layout,
+    layout: QueueLayout,
 }
 
-impl BacklogScope {
+impl BacklogCacheKey {
     fn new(config: &QueueConfig, client: &Client) -> Self {
         let [items, locks] = [config.items(), config.locks()].map(|path| client.complete_path(&path));
-        BacklogScope { session: client.session_id(), items, locks, layout: config.layout }
+        BacklogCacheKey { session: client.session_id(), items, locks, layout: config.layout }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Backlog {
-    scope: BacklogScope,
+pub(super) struct BacklogCache {
+    scope: BacklogCacheKey,
     state: Mutex<BacklogState>,
     notifier: Arc<NotifyWaker>,
 }
 
 #[derive(Debug, Default)]
 struct BacklogState {
-    /// `None` before the first listing, and while a take is refreshing the view. Other takes then build their own view
-    /// instead of waiting, because the refreshing future may not be polled for a long time.
+    /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
+    /// refreshing the view. Other takes then build their own view instead of waiting, because the refreshing future may
+    /// not be polled for a long time.
     view: Option<Box<QueueView>>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
@@ -105,7 +106,7 @@ struct QueueView {
 }
 
 /// The result of searching the backlog for a free item.
-pub(super) enum PickOutcome {
+pub(super) enum ItemPickOutcome {
     Item(ReservedItem),
     /// No item is free. Holds the time until the next delayed item is due, if there is one.
     Nothing(Option<Duration>),
@@ -115,7 +116,7 @@ pub(super) enum PickOutcome {
 #[derive(Debug)]
 pub(super) struct ReservedItem {
     pub(super) name: String,
-    backlog: Arc<Backlog>,
+    backlog: Arc<BacklogCache>,
 }
 
 impl ReservedItem {
@@ -139,14 +140,14 @@ impl Drop for ReservedItem {
 }
 
 /// The input that must be fetched from the server before an item can be picked.
-enum MissingInput {
+enum MissingPickInput {
     Lists(Box<QueueView>),
     Time,
 }
 
-impl Backlog {
-    fn new(scope: BacklogScope) -> Self {
-        Backlog { scope, state: Mutex::default(), notifier: Arc::default() }
+impl BacklogCache {
+    fn new(scope: BacklogCacheKey) -> Self {
+        BacklogCache { scope, state: Mutex::default(), notifier: Arc::default() }
     }
 
     /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
@@ -168,15 +169,15 @@ impl Backlog {
         client: &Client,
         tried: &BTreeSet<String>,
         is_waiting: bool,
-    ) -> Result<PickOutcome, Error> {
+    ) -> Result<ItemPickOutcome, Error> {
         let mut now_ms = None;
         loop {
             // An error drops the view and its watches, so wake the takes that depend on them.
             match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
-                Err(MissingInput::Time) => now_ms = Some(config.now_ms(client).await?),
-                Err(MissingInput::Lists(view)) => {
-                    let mut guard = RefreshGuard { backlog: self, view: Some(view) };
+                Err(MissingPickInput::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(MissingPickInput::Lists(view)) => {
+                    let mut guard = ViewRefreshGuard { backlog: self, view: Some(view) };
                     if let Some(view) = &mut guard.view {
                         view.refresh(config, client, is_waiting).await?;
                     }
@@ -190,26 +191,27 @@ impl Backlog {
         config: &QueueConfig,
         tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<PickOutcome, MissingInput>, Error> {
+    ) -> Result<Result<ItemPickOutcome, MissingPickInput>, Error> {
         let mut state = self.state();
         let mut view = state.view.take().unwrap_or_else(|| Box::new(QueueView::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
-            return Ok(Err(MissingInput::Lists(view)));
+            return Ok(Err(MissingPickInput::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
-            return Ok(Err(MissingInput::Time));
+            return Ok(Err(MissingPickInput::Time));
         }
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         if view.index.has_due() && !view.apply_lock_events(&mut context) {
-            return Ok(Err(MissingInput::Lists(view)));
+            return Ok(Err(MissingPickInput::Lists(view)));
         }
         let choice = state.choose(&view.index, tried);
         state.view = Some(view);
         let backlog = Arc::clone(self);
-        Ok(Ok(choice.map_or(PickOutcome::Nothing(due_in), |name| PickOutcome::Item(ReservedItem { name, backlog }))))
+        Ok(Ok(choice
+            .map_or(ItemPickOutcome::Nothing(due_in), |name| ItemPickOutcome::Item(ReservedItem { name, backlog }))))
     }
 
     fn state(&self) -> MutexGuard<'_, BacklogState> {
@@ -219,12 +221,12 @@ impl Backlog {
 }
 
 /// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
-struct RefreshGuard<'a> {
-    backlog: &'a Backlog,
+struct ViewRefreshGuard<'a> {
+    backlog: &'a BacklogCache,
     view: Option<Box<QueueView>>,
 }
 
-impl Drop for RefreshGuard<'_> {
+impl Drop for ViewRefreshGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.backlog.state();
         // If another take installed its own view in the meantime, keep that one.

@@ -13,7 +13,7 @@ use crate::common::retry::{await_or_retry, until_answered};
 #[derive(Debug)]
 pub(super) struct ChildTracker {
     directory: String,
-    watch: TrackerWatch,
+    watch: ChildTrackerWatch,
     /// Whether the children must be listed again.
     is_stale: bool,
     /// Whether the server lacks persistent watches (before ZooKeeper 3.6).
@@ -28,7 +28,7 @@ pub(super) enum ChildChange {
 }
 
 #[derive(Debug)]
-enum TrackerWatch {
+enum ChildTrackerWatch {
     Missing,
     /// A persistent recursive watch, whose events name the changed child.
     Persistent(PersistentWatch),
@@ -38,7 +38,7 @@ enum TrackerWatch {
 
 impl ChildTracker {
     pub(super) fn new(directory: String) -> Self {
-        ChildTracker { directory, watch: TrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
+        ChildTracker { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
     }
 
     /// Returns `true` if the children must be listed again before changes can be tracked.
@@ -52,12 +52,12 @@ impl ChildTracker {
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
         let change = loop {
             let event = match &mut self.watch {
-                TrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
-                TrackerWatch::Oneshot(watch) => {
+                ChildTrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
+                ChildTrackerWatch::Oneshot(watch) => {
                     ready!(watch.poll_changed(context));
                     None
                 }
-                TrackerWatch::Missing => None,
+                ChildTrackerWatch::Missing => None,
             };
             match event {
                 Some(event) if event.kind == EventKind::NodeDataChanged => {}
@@ -69,7 +69,7 @@ impl ChildTracker {
                     }
                 }
                 _ => {
-                    self.watch = TrackerWatch::Missing;
+                    self.watch = ChildTrackerWatch::Missing;
                     break None;
                 }
             }
@@ -102,13 +102,13 @@ impl ChildTracker {
         self.is_stale = true;
         let names = self.read_list(client).await;
         let is_conclusive = names.as_ref().map_or_else(Error::is_no_node, |_| true);
-        self.is_stale = !is_conclusive || matches!(self.watch, TrackerWatch::Missing);
+        self.is_stale = !is_conclusive || matches!(self.watch, ChildTrackerWatch::Missing);
         names
     }
 
     async fn read_list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
         let read = || client.get_children_with_stat(&self.directory);
-        if let TrackerWatch::Persistent(watch) = &mut self.watch {
+        if let ChildTrackerWatch::Persistent(watch) = &mut self.watch {
             // Discard the queued events. The new listing includes their effects.
             while let Poll::Ready(Some(_)) = pin!(watch.next()).poll(&mut Context::from_waker(Waker::noop())) {}
             return Ok(until_answered(read).await?.0);
@@ -120,7 +120,7 @@ impl ChildTracker {
             match await_or_retry(watching, watch).await {
                 Ok(watch) => {
                     let names = await_or_retry(reading, read).await;
-                    self.watch = TrackerWatch::Persistent(watch);
+                    self.watch = ChildTrackerWatch::Persistent(watch);
                     return Ok(names?.0);
                 }
                 Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
@@ -134,7 +134,7 @@ impl ChildTracker {
         loop {
             let no_node = match until_answered(|| client.get_children_and_watch(&self.directory)).await {
                 Ok((names, _, watch)) => {
-                    self.watch = TrackerWatch::Oneshot(watch);
+                    self.watch = ChildTrackerWatch::Oneshot(watch);
                     return Ok(names);
                 }
                 Err(error) if !error.is_no_node() => return Err(error),
@@ -142,7 +142,7 @@ impl ChildTracker {
             };
             let (stat, watch) = until_answered(|| client.exists_and_watch(&self.directory)).await?;
             if stat.is_none() {
-                self.watch = TrackerWatch::Oneshot(watch);
+                self.watch = ChildTrackerWatch::Oneshot(watch);
                 return Err(no_node);
             }
         }
@@ -187,7 +187,8 @@ mod tests {
         }
     }
 
-    /// Runs once with persistent watches, and once as if the server did not support them.
+    /// Checks that the tracker reports single changes with persistent watches, and lists the children again without
+    /// them.
     #[tokio::test]
     async fn changes_are_reported_incrementally_or_by_relisting() -> TestResult {
         let server = Server::start().await?;

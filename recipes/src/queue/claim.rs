@@ -8,13 +8,13 @@ use tracing::debug;
 use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
-use crate::guard::held::{Held, HoldOptions};
+use crate::guard::held::{HeldResource, HoldOptions};
 use crate::guard::monitor::{OwnedNode, watch_node};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
 
-/// The version of a lock znode created by this crate.
+/// The version of a lock znode right after this crate has claimed an item.
 ///
 /// The claiming multi writes the lock once after creating it. Other libraries do not, so a version check distinguishes
 /// this crate's locks from theirs.
@@ -22,7 +22,7 @@ pub(super) const LOCK_VERSION: i32 = 1;
 
 /// An item that this consumer has locked.
 pub(super) struct ClaimedItem {
-    pub(super) held: Held,
+    pub(super) held: HeldResource,
     /// The path of the item's znode.
     pub(super) item: String,
     /// The item's version after this claim. Every later claim increments it.
@@ -40,7 +40,7 @@ enum ClaimOutcome {
 }
 
 /// An attempt to claim an item that appears to be free, with the data and `Stat` that were last read.
-pub(super) struct ItemClaim<'a> {
+pub(super) struct ItemClaimAttempt<'a> {
     pub(super) client: &'a Client,
     pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
@@ -48,13 +48,13 @@ pub(super) struct ItemClaim<'a> {
     pub(super) stat: Stat,
 }
 
-impl ItemClaim<'_> {
+impl ItemClaimAttempt<'_> {
     /// Claims the item, or returns `None` if another consumer got it first. Dropping the future leaves the item free.
     pub(super) async fn acquire(self) -> Result<Option<ClaimedItem>, Error> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
-        let mut cleanup = Cleanup::arm(self.client, CleanupTarget::Marked { path: lock.clone(), mark });
+        let mut cleanup = CleanupGuard::arm(self.client, CleanupTarget::Marked { path: lock.clone(), mark });
         let Some(czxid) = self.try_until_known(&lock, &item, &owner).await? else {
             cleanup.disarm();
             return Ok(None);
@@ -64,7 +64,7 @@ impl ItemClaim<'_> {
         cleanup.retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: NodeIdentity::Known(czxid) });
         let node_loss = watch_node(self.client, &node);
         let hold_options = HoldOptions { loss_policy: self.config.loss_policy, ..HoldOptions::new("queue") };
-        let held = Held::new(self.client.clone(), node, node_loss, cleanup, hold_options);
+        let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
         Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1) }))
     }
 

@@ -6,13 +6,13 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::{Stat, path};
 
 use super::item_name::ItemName;
-use super::layout::Layout;
+use super::layout::QueueLayout;
 use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::server_clock::ServerClock;
 use crate::guard::monitor::LossPolicy;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialSeries;
 use crate::session::ambient;
 use crate::wait_queue::queue::reject_foreign_names;
@@ -21,15 +21,15 @@ use crate::wait_queue::queue::reject_foreign_names;
 pub(super) struct QueueConfig {
     pub(super) client: Option<Client>,
     pub(super) root: String,
-    pub(super) layout: Layout,
+    pub(super) layout: QueueLayout,
     pub(super) locks: Option<String>,
     pub(super) limit: Option<usize>,
     pub(super) fail_when_full: bool,
     pub(super) max_deliveries: Option<u32>,
     /// The number of items that a stream claims in advance.
     pub(super) prefetch: usize,
-    /// `None` selects the layout's default.
-    pub(super) parents: Option<Parents>,
+    /// How missing directories are created. `None` selects the layout's default.
+    pub(super) parents: Option<ParentPolicy>,
     pub(super) loss_policy: LossPolicy,
     pub(super) consumer: String,
     pub(super) clock: QueueClock,
@@ -40,7 +40,7 @@ impl QueueConfig {
         QueueConfig {
             client,
             root,
-            layout: Layout::default(),
+            layout: QueueLayout::default(),
             locks: None,
             limit: None,
             fail_when_full: false,
@@ -83,7 +83,7 @@ impl QueueConfig {
 
     pub(super) fn locks(&self) -> String {
         let given = self.locks.clone();
-        given.unwrap_or_else(|| self.auxiliary_dir(if self.layout == Layout::Kazoo { "taken" } else { "locks" }))
+        given.unwrap_or_else(|| self.auxiliary_dir(if self.layout == QueueLayout::Kazoo { "taken" } else { "locks" }))
     }
 
     pub(super) fn receipts(&self) -> String {
@@ -166,11 +166,11 @@ impl QueueConfig {
     /// The items directory is never a container. Recreating it would restart the sequence numbers, and an in-flight
     /// claim for a finished item could then hit a new item with the same name. By default the locks directory is not a
     /// container either if Curator or Kazoo use it, because they create it only once.
-    fn parents_of(&self, directory: &str) -> Parents {
+    fn parents_of(&self, directory: &str) -> ParentPolicy {
         let is_shared = directory == self.locks() && self.layout.shares_locks();
-        let by_layout = if is_shared { Parents::Persistent } else { Parents::Container };
+        let by_layout = if is_shared { ParentPolicy::Persistent } else { ParentPolicy::Container };
         match self.parents.unwrap_or(by_layout) {
-            Parents::Container if directory == self.items() => Parents::Persistent,
+            ParentPolicy::Container if directory == self.items() => ParentPolicy::Persistent,
             parents => parents,
         }
     }
@@ -198,7 +198,7 @@ impl QueueClock {
     pub(super) fn set(&self, written: &Stat) -> u64 {
         match self {
             QueueClock::Local => local_ms(),
-            QueueClock::Server(clock) => clock.set(written),
+            QueueClock::Server(clock) => clock.record_sample(written),
         }
     }
 }

@@ -6,11 +6,11 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::warn;
 
 use super::config::QueueConfig;
-use crate::common::codec::AnyCodec;
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::{Backoff, await_or_retry, children_or_empty};
-use crate::reliable_write::exactly_once::{ExactlyOnce, FIRST_OP_INDEX};
+use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
 /// The reason why an item was moved to the dead letters.
 ///
@@ -97,14 +97,14 @@ const HEADER_PREFIX: &str = "dead letter: ";
 /// Encodes a dead letter: a header line `dead letter: <attempts> <kind> <reason length>`, the reason text, a newline,
 /// and the item's data.
 fn encode(reason: &DeadLetterReason, attempts: u32, data: &Bytes) -> Bytes {
-    let (kind, words) = match reason {
-        DeadLetterReason::Rejected(words) => ("rejected", words.as_str()),
-        DeadLetterReason::Unreadable(words) => ("unreadable", words.as_str()),
+    let (kind, reason_text) = match reason {
+        DeadLetterReason::Rejected(reason_text) => ("rejected", reason_text.as_str()),
+        DeadLetterReason::Unreadable(reason_text) => ("unreadable", reason_text.as_str()),
         DeadLetterReason::TooManyDeliveries => ("worn", ""),
         DeadLetterReason::Unknown => ("unknown", ""),
     };
     let mut encoded = BytesMut::new();
-    encoded.put_slice(format!("{HEADER_PREFIX}{attempts} {kind} {}\n{words}\n", words.len()).as_bytes());
+    encoded.put_slice(format!("{HEADER_PREFIX}{attempts} {kind} {}\n{reason_text}\n", reason_text.len()).as_bytes());
     encoded.put_slice(data);
     encoded.freeze()
 }
@@ -202,7 +202,7 @@ pub(super) async fn move_to_dead_letters(
 pub(super) async fn list<T>(
     client: &Client,
     config: &QueueConfig,
-    codec: &AnyCodec<T>,
+    codec: &DynCodec<T>,
 ) -> Result<Vec<DeadLetter<T>>, Error> {
     let directory = config.dead_letters();
     let mut names = children_or_empty(client, &directory).await?;
@@ -240,11 +240,11 @@ pub(super) async fn put_back(
     let item = path::join(&directory, stem);
     let description = format!("requeueing {dead_path}");
     let series = config.series(client, &directory);
-    let mut once = ExactlyOnce::new(client, &config.receipts());
-    let mut end = None;
+    let mut once = ExactlyOnceWrite::new(client, &config.receipts());
+    let mut tail = None;
     loop {
         let moved = once.commit(&description, |multi| {
-            series.append(multi.delete(dead_path, Version::Any), &item, [data], end.as_ref())
+            series.append(multi.delete(dead_path, Version::Any), &item, [data], tail.as_ref())
         });
         let error = match moved.await {
             Err(Error::Client(error)) => error,
@@ -253,7 +253,7 @@ pub(super) async fn put_back(
         match error.multi_failure() {
             Some((FIRST_OP_INDEX, ErrorCode::NoNode)) => return Ok(false),
             // The directory's sequence counter has overflowed, or another producer took the next number.
-            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion)) => end = series.tail().await?,
+            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion)) => tail = series.tail().await?,
             Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.receipts(), error).await?,
             Some((_, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.items(), error).await?,
             _ => return Err(error.into()),

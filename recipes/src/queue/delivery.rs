@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, Multi, Version};
+use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
@@ -14,7 +14,7 @@ use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::retry::{Backoff, until_answered};
-use crate::guard::held::Held;
+use crate::guard::held::HeldResource;
 
 /// The number of operations at the start of the multi that delete the lock and the item.
 const DELETE_OPS: usize = 2;
@@ -26,8 +26,8 @@ const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 ///
 /// Dropping the delivery returns the item to the queue in the background.
 ///
-/// Dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid), [`token`](Held::token)
-/// and [`run`](Held::run).
+/// Dereferences to [`HeldResource`], which provides [`lost`](HeldResource::lost), [`is_valid`](HeldResource::is_valid),
+/// [`token`](HeldResource::token) and [`run`](HeldResource::run).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -45,7 +45,7 @@ const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 #[derive(Debug)]
 #[must_use = "dropping a delivery returns its item to the queue"]
 pub struct Delivery<T> {
-    held: Held,
+    held: HeldResource,
     config: Arc<QueueConfig>,
     item: String,
     data: Bytes,
@@ -81,7 +81,7 @@ impl<T> Delivery<T> {
         self.version.unsigned_abs()
     }
 
-    /// Returns the path of the item's znode. For the path of its lock, see [`Held::path`].
+    /// Returns the path of the item's znode. For the path of its lock, see [`HeldResource::path`].
     pub fn item(&self) -> &str {
         &self.item
     }
@@ -117,8 +117,8 @@ impl<T> Delivery<T> {
 
     /// Returns the item to the queue for redelivery after at least `delay`.
     ///
-    /// The delay is measured by the same clock as [`Put::delay`](super::Put::delay). The item keeps its sequence
-    /// number, and its delivery count up to a maximum of 1,000.
+    /// The delay is measured by the same clock as [`QueuePutBuilder::delay`](super::QueuePutBuilder::delay). The item
+    /// keeps its sequence number, and its delivery count up to a maximum of 1,000.
     ///
     /// # Cancel safety
     /// If the future is dropped, the item is returned to the queue either with or without the delay.
@@ -127,9 +127,9 @@ impl<T> Delivery<T> {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::queue::{Layout, Queue};
+    /// use menagerie_recipes::queue::{QueueLayout, Queue};
     /// use std::time::Duration;
-    /// let jobs = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native);
+    /// let jobs = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native);
     /// jobs.put(&"call ann".to_owned()).await?;
     /// let job = jobs.take().await?;
     /// job.nack_after(Duration::from_hours(1)).await?; // no answer, so try again later
@@ -139,8 +139,8 @@ impl<T> Delivery<T> {
     /// ```
     ///
     /// # Errors
-    /// - [`Error::Invalid`] if the [layout](super::Layout) does not support delays. The item is returned to the queue
-    ///   immediately.
+    /// - [`Error::Invalid`] if the [layout](super::QueueLayout) does not support delays. The item is returned to the
+    ///   queue immediately.
     /// - The errors of [`Delivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
@@ -149,7 +149,7 @@ impl<T> Delivery<T> {
         let item = path::join(&self.config.items(), &name);
         // The znode's version is the delivery count, so write the new znode once per past delivery.
         let count = self.attempt().min(MAX_PRESERVED_ATTEMPTS);
-        let recreate = |multi: Multi| {
+        let recreate = |multi: MultiBuilder| {
             let multi = multi.create(&item, self.data.clone(), CreateMode::Persistent);
             (0..count).fold(multi, |multi, before| {
                 multi.set_data(&item, self.data_for_write(before + 1 == count), Version::Any)
@@ -174,7 +174,8 @@ impl<T> Delivery<T> {
         let mut pending =
             PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &self.data);
         loop {
-            let moved = |multi: Multi| multi.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
+            let moved =
+                |multi: MultiBuilder| multi.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
             match self.remove(&client, moved).await {
                 Err(Error::Client(error)) if error.multi_failure().is_some_and(|(index, _)| index >= DELETE_OPS) => {
                     pending.prepare_retry(&client, error).await?;
@@ -198,7 +199,7 @@ impl<T> Delivery<T> {
 
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this
     /// delivery no longer holds them.
-    async fn remove(&self, client: &Client, and_then: impl Fn(Multi) -> Multi) -> Result<(), Error> {
+    async fn remove(&self, client: &Client, and_then: impl Fn(MultiBuilder) -> MultiBuilder) -> Result<(), Error> {
         let lost = || Err(Error::lost(self.held.path(), LossReason::NodeDeleted));
         let mut backoff = Backoff::new();
         let mut lost_reply: Option<client::Error> = None;
@@ -256,9 +257,9 @@ impl<T> Delivery<T> {
 }
 
 impl<T> Deref for Delivery<T> {
-    type Target = Held;
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }

@@ -11,15 +11,15 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use super::backlog::SharedBacklog;
 use super::config::{QueueClock, QueueConfig};
 use super::prefetch::Prefetcher;
-use super::take::Consumer;
-use super::{DeadLetter, Delivery, Layout, Put, dead_letter};
+use super::take::QueueConsumer;
+use super::{DeadLetter, Delivery, QueueLayout, QueuePutBuilder, dead_letter};
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
 use crate::guard::monitor::LossPolicy;
-use crate::reliable_write::exactly_once::{ExactlyOnce, FIRST_OP_INDEX};
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
+use crate::reliable_write::parents::ParentPolicy;
 
 /// A distributed queue of typed items, with any number of producers and consumers.
 ///
@@ -41,8 +41,8 @@ use crate::reliable_write::parents::Parents;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::queue::{Layout, Queue};
-/// let jobs = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native).max_deliveries(3);
+/// use menagerie_recipes::queue::{QueueLayout, Queue};
+/// let jobs = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native).max_deliveries(3);
 /// jobs.put(&"clean up".to_owned()).await?;
 /// jobs.put(&"page on-call".to_owned()).priority(-1).id("alarm").await?;
 /// let job = jobs.take().await?;
@@ -51,7 +51,7 @@ use crate::reliable_write::parents::Parents;
 /// # Ok(()) });
 /// ```
 pub struct Queue<T> {
-    consumer: Consumer<T>,
+    consumer: QueueConsumer<T>,
 }
 
 #[cfg(feature = "json")]
@@ -66,7 +66,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Creates a handle for the queue at `path`, with payloads encoded by `codec`.
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
         let config = Arc::new(QueueConfig::new(None, path.into()));
-        Queue { consumer: Consumer { config, codec: Arc::new(codec), shared_backlog: SharedBacklog::default() } }
+        Queue { consumer: QueueConsumer { config, codec: Arc::new(codec), shared_backlog: SharedBacklog::default() } }
     }
 
     /// Uses `client` instead of the [ambient client](crate::ambient).
@@ -76,11 +76,11 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self
     }
 
-    /// Sets the naming scheme of the queue's znodes. The default is [`Layout::Curator`].
+    /// Sets the naming scheme of the queue's znodes. The default is [`QueueLayout::Curator`].
     ///
     /// All users of a queue must use the same layout.
     #[must_use]
-    pub fn layout(mut self, layout: Layout) -> Self {
+    pub fn layout(mut self, layout: QueueLayout) -> Self {
         self.config_mut().layout = layout;
         self
     }
@@ -146,10 +146,10 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Sets how missing directories are handled.
     ///
     /// By default they are created as container znodes, with two exceptions. The locks directory is persistent in
-    /// layouts where other libraries use it, such as [`Layout::Curator`]. The items directory is persistent even with
-    /// [`Parents::Container`], because recreating it would restart its sequence numbers.
+    /// layouts where other libraries use it, such as [`QueueLayout::Curator`]. The items directory is persistent even
+    /// with [`ParentPolicy::Container`], because recreating it would restart its sequence numbers.
     #[must_use]
-    pub fn parents(mut self, parents: Parents) -> Self {
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.config_mut().parents = Some(parents);
         self
     }
@@ -161,9 +161,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::queue::{Layout, Queue};
+    /// use menagerie_recipes::queue::{QueueLayout, Queue};
     /// use std::time::Duration;
-    /// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native).server_clock();
+    /// let queue = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native).server_clock();
     /// queue.put(&"soon".to_owned()).delay(Duration::from_millis(20)).await?;
     /// assert_eq!(queue.take().await?.payload(), "soon");
     /// # Ok(()) });
@@ -194,7 +194,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Payload`] if the item cannot be encoded.
     /// - [`Error::Full`] if the queue is bounded and has no space.
     /// - [`Error::Invalid`] if the layout does not support one of the options.
-    pub fn put(&self, item: &T) -> Put {
+    pub fn put(&self, item: &T) -> QueuePutBuilder {
         self.put_all(std::slice::from_ref(item))
     }
 
@@ -202,14 +202,14 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// # Errors
     /// Same as [`Queue::put`]. All items together must fit in one request.
-    pub fn put_all(&self, items: &[T]) -> Put {
+    pub fn put_all(&self, items: &[T]) -> QueuePutBuilder {
         let wrap = |item: &T| self.consumer.codec.encode(item).map(|bytes| self.config().layout.wrap(bytes));
         let items = items
             .iter()
             .map(wrap)
             .collect::<Result<_, _>>()
             .map_err(|source| Error::payload(&self.config().root, source));
-        Put::new(Arc::clone(&self.consumer.config), items)
+        QueuePutBuilder::new(Arc::clone(&self.consumer.config), items)
     }
 
     /// Waits for an item and claims it.
@@ -219,7 +219,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// # Errors
     /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
-    /// - [`Error::ForeignNames`] if the queue contains items of a different [`Layout`].
+    /// - [`Error::ForeignNames`] if the queue contains items of a different [`QueueLayout`].
     pub async fn take(&self) -> Result<Delivery<T>, Error> {
         self.consumer.take().await
     }
@@ -271,7 +271,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Invalid`] if the layout does not support IDs.
     /// - [`Error::Indeterminate`] if the session ended before a reply arrived.
     pub async fn remove(&self, id: &str) -> Result<usize, Error> {
-        if !matches!(self.config().layout, Layout::CuratorId | Layout::Native) {
+        if !matches!(self.config().layout, QueueLayout::CuratorId | QueueLayout::Native) {
             return Err(Error::Invalid(format!("queue layout {:?} does not support ids", self.config().layout)));
         }
         let client = self.config().client().await?;
@@ -347,7 +347,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     async fn remove_item(&self, client: &Client, name: &str) -> Result<bool, Error> {
         let (lock, item) = (path::join(&self.config().locks(), name), path::join(&self.config().items(), name));
         let description = format!("removing {item}");
-        let mut once = ExactlyOnce::new(client, &self.config().receipts());
+        let mut once = ExactlyOnceWrite::new(client, &self.config().receipts());
         loop {
             let removed = once.commit(&description, |multi| {
                 let locked = multi.create(&lock, "", CreateMode::Ephemeral);

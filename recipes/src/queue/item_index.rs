@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::item_name::ItemSortKey;
-use super::layout::Layout;
+use super::layout::QueueLayout;
 
 /// The known items of a queue, grouped into free, delayed and locked.
 #[derive(Debug, Default)]
 pub(super) struct ItemIndex {
-    layout: Layout,
+    layout: QueueLayout,
     /// The items that are due and not locked.
     free: BTreeSet<ItemSortKey>,
     /// The items that are not due yet, ordered by due time.
@@ -20,7 +20,7 @@ pub(super) struct ItemIndex {
 }
 
 impl ItemIndex {
-    pub(super) fn new(layout: Layout) -> Self {
+    pub(super) fn new(layout: QueueLayout) -> Self {
         ItemIndex { layout, ..ItemIndex::default() }
     }
 

@@ -22,7 +22,8 @@ pub(super) struct ItemName {
     pub(super) stem_len: usize,
 }
 
-/// An item's position in the delivery order: by priority, then by insertion order.
+/// An item's position in the delivery order: by priority, then by due time if the layout sorts by it, then by insertion
+/// order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ItemSortKey {
     priority: Option<i32>,

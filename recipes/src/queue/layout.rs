@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::framing::{frame, unframe};
 use super::item_name::{ItemAttributes, ItemName};
-use crate::common::codec::AnyCodec;
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::number;
 
@@ -14,15 +14,15 @@ use crate::common::number;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::queue::{Layout, Queue};
-/// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Kazoo);
+/// use menagerie_recipes::queue::{QueueLayout, Queue};
+/// let queue = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Kazoo);
 /// queue.put(&"sweep".to_owned()).priority(5).await?;
 /// assert_eq!(client.get_children("/jobs/entries").await?, ["entry-005-0000000000"]);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum Layout {
+pub enum QueueLayout {
     /// Apache Curator's `DistributedQueue`: `<queue>/queue-<sequence>`.
     ///
     /// Locks are in `<queue>-locks` unless [`Queue::locks`](super::Queue::locks) sets another path. In all Curator
@@ -62,31 +62,31 @@ pub enum Layout {
     Native,
 }
 
-impl Layout {
+impl QueueLayout {
     /// All layouts.
-    pub const ALL: &'static [Layout] = &[
-        Layout::Curator,
-        Layout::CuratorPriority,
-        Layout::CuratorDelay,
-        Layout::CuratorId,
-        Layout::Kazoo,
-        Layout::KazooPlain,
-        Layout::ZooKeeper,
-        Layout::Native,
+    pub const ALL: &'static [QueueLayout] = &[
+        QueueLayout::Curator,
+        QueueLayout::CuratorPriority,
+        QueueLayout::CuratorDelay,
+        QueueLayout::CuratorId,
+        QueueLayout::Kazoo,
+        QueueLayout::KazooPlain,
+        QueueLayout::ZooKeeper,
+        QueueLayout::Native,
     ];
 
     /// Returns the name of the items directory, or `None` if items are direct children of the queue's znode.
     pub(super) fn directory(self) -> Option<&'static str> {
         match self {
-            Layout::Kazoo => Some("entries"),
-            Layout::Native => Some("items"),
+            QueueLayout::Kazoo => Some("entries"),
+            QueueLayout::Native => Some("items"),
             _ => None,
         }
     }
 
     /// Returns `true` if `name`, a child of the queue's znode, belongs to a different layout.
     pub(super) fn is_foreign(self, name: &str) -> bool {
-        !self.owns_child(name) && Layout::ALL.iter().any(|other| other.owns_child(name))
+        !self.owns_child(name) && QueueLayout::ALL.iter().any(|other| other.owns_child(name))
     }
 
     fn owns_child(self, name: &str) -> bool {
@@ -99,11 +99,11 @@ impl Layout {
     /// Returns [`Error::Invalid`] if this layout cannot represent the attributes.
     pub(super) fn prefix(self, attributes: &ItemAttributes) -> Result<String, Error> {
         let (has_priority, has_due, has_id) = match self {
-            Layout::Curator | Layout::ZooKeeper => (false, false, false),
-            Layout::CuratorPriority | Layout::Kazoo | Layout::KazooPlain => (true, false, false),
-            Layout::CuratorDelay => (false, true, false),
-            Layout::CuratorId => (false, false, true),
-            Layout::Native => (true, true, true),
+            QueueLayout::Curator | QueueLayout::ZooKeeper => (false, false, false),
+            QueueLayout::CuratorPriority | QueueLayout::Kazoo | QueueLayout::KazooPlain => (true, false, false),
+            QueueLayout::CuratorDelay => (false, true, false),
+            QueueLayout::CuratorId => (false, false, true),
+            QueueLayout::Native => (true, true, true),
         };
         let unsupported = [
             ("priorities", !has_priority && attributes.priority.is_some()),
@@ -116,57 +116,60 @@ impl Layout {
         let (priority, due, id) =
             (attributes.priority.unwrap_or(0), attributes.due_ms, attributes.id.as_deref().unwrap_or(""));
         match self {
-            Layout::Curator => Ok("queue-".to_owned()),
-            Layout::CuratorPriority => Ok(format!("queue-{}", ordered_hex(priority))),
-            Layout::CuratorDelay => Ok(format!("queue-|{due:08X}|")),
-            Layout::CuratorId => Ok(format!("queue-|{}|", self.escape_id(id))),
-            Layout::Kazoo | Layout::KazooPlain => match attributes.priority.unwrap_or(KAZOO_DEFAULT_PRIORITY) {
+            QueueLayout::Curator => Ok("queue-".to_owned()),
+            QueueLayout::CuratorPriority => Ok(format!("queue-{}", ordered_hex(priority))),
+            QueueLayout::CuratorDelay => Ok(format!("queue-|{due:08X}|")),
+            QueueLayout::CuratorId => Ok(format!("queue-|{}|", self.escape_id(id))),
+            QueueLayout::Kazoo | QueueLayout::KazooPlain => match attributes.priority.unwrap_or(KAZOO_DEFAULT_PRIORITY)
+            {
                 priority @ 0..=999 => Ok(format!("entry-{priority:03}-")),
                 priority => Err(Error::Invalid(format!("Kazoo priority {priority} is outside 0..=999"))),
             },
-            Layout::ZooKeeper => Ok("qn-".to_owned()),
-            Layout::Native if id.contains(['/', '|']) => Err(Error::Invalid(format!("item id {id:?} contains / or |"))),
-            Layout::Native => Ok(format!("item-{}-{due:012X}|{id}|", ordered_hex(priority))),
+            QueueLayout::ZooKeeper => Ok("qn-".to_owned()),
+            QueueLayout::Native if id.contains(['/', '|']) => {
+                Err(Error::Invalid(format!("item id {id:?} contains / or |")))
+            }
+            QueueLayout::Native => Ok(format!("item-{}-{due:012X}|{id}|", ordered_hex(priority))),
         }
     }
 
     /// Returns `id` in the form in which it appears in item names.
     pub(super) fn escape_id(self, id: &str) -> String {
-        if self == Layout::CuratorId { id.replace(['/', '|'], "_") } else { id.to_owned() }
+        if self == QueueLayout::CuratorId { id.replace(['/', '|'], "_") } else { id.to_owned() }
     }
 
     /// Parses an item name. Returns `None` if `name` is not an item of this layout.
     pub(super) fn parse(self, name: &str) -> Option<ItemName> {
         let rest = name.strip_prefix(match self {
-            Layout::Kazoo | Layout::KazooPlain => "entry-",
-            Layout::ZooKeeper => "qn-",
-            Layout::Native => "item-",
+            QueueLayout::Kazoo | QueueLayout::KazooPlain => "entry-",
+            QueueLayout::ZooKeeper => "qn-",
+            QueueLayout::Native => "item-",
             _ => "queue-",
         })?;
         let mut attributes = ItemAttributes { priority: Some(0), ..ItemAttributes::default() };
         let sequence = match self {
-            Layout::Curator | Layout::ZooKeeper => rest,
-            Layout::CuratorPriority => {
+            QueueLayout::Curator | QueueLayout::ZooKeeper => rest,
+            QueueLayout::CuratorPriority => {
                 let (hex, sequence) = rest.split_at_checked(9)?;
                 attributes.priority = Some(parse_ordered_hex(hex)?);
                 sequence
             }
-            Layout::CuratorDelay => {
+            QueueLayout::CuratorDelay => {
                 let (due, sequence) = rest.strip_prefix('|')?.split_once('|')?;
                 attributes.due_ms = u64::from_str_radix(due, 16).ok()?;
                 sequence
             }
-            Layout::CuratorId => {
+            QueueLayout::CuratorId => {
                 let (id, sequence) = rest.strip_prefix('|')?.split_once('|')?;
                 attributes.id = Some(id.to_owned());
                 sequence
             }
-            Layout::Kazoo | Layout::KazooPlain => {
+            QueueLayout::Kazoo | QueueLayout::KazooPlain => {
                 let (priority, sequence) = rest.split_once('-')?;
                 attributes.priority = Some(priority.parse().ok()?);
                 sequence
             }
-            Layout::Native => {
+            QueueLayout::Native => {
                 let (hex, rest) = rest.split_at_checked(9)?;
                 attributes.priority = Some(parse_ordered_hex(hex)?);
                 let (due, rest) = rest.strip_prefix('-')?.split_once('|')?;
@@ -189,7 +192,7 @@ impl Layout {
     /// Returns [`Error::Invalid`] if this layout does not support delays.
     pub(super) fn postpone(self, name: &str, due_ms: u64) -> Result<String, Error> {
         let item = self.parse(name).ok_or_else(|| Error::Invalid(format!("{name} is not a queue item")))?;
-        let priority = item.attributes.priority.filter(|_| self == Layout::Native);
+        let priority = item.attributes.priority.filter(|_| self == QueueLayout::Native);
         let stem = self.prefix(&ItemAttributes { priority, due_ms, id: item.attributes.id })?;
         Ok(stem + name.get(item.stem_len..).unwrap_or_default())
     }
@@ -203,7 +206,7 @@ impl Layout {
 
     /// Returns `true` if due times determine the delivery order, instead of only delaying items.
     pub(super) fn sorts_by_due_time(self) -> bool {
-        self == Layout::CuratorDelay
+        self == QueueLayout::CuratorDelay
     }
 
     pub(super) fn wrap(self, payload: Bytes) -> Bytes {
@@ -213,7 +216,7 @@ impl Layout {
     /// Decodes an item's payloads, or returns a description of the error.
     ///
     /// The result has at least one payload, and more if Apache Curator put a batch.
-    pub(super) fn read<T>(self, codec: &AnyCodec<T>, data: &Bytes) -> Result<Vec<T>, String> {
+    pub(super) fn read<T>(self, codec: &DynCodec<T>, data: &Bytes) -> Result<Vec<T>, String> {
         let data = data.clone();
         let all = if self.is_framed() { unframe(data)? } else { vec![data] };
         let read = all.iter().map(|bytes| codec.decode(bytes).map_err(|error| error.to_string()));
@@ -222,12 +225,12 @@ impl Layout {
     }
 
     fn is_framed(self) -> bool {
-        !matches!(self, Layout::Kazoo | Layout::KazooPlain | Layout::ZooKeeper | Layout::Native)
+        !matches!(self, QueueLayout::Kazoo | QueueLayout::KazooPlain | QueueLayout::ZooKeeper | QueueLayout::Native)
     }
 
     /// Returns `true` if consumers that use other libraries also use the locks directory.
     pub(super) fn shares_locks(self) -> bool {
-        !matches!(self, Layout::KazooPlain | Layout::ZooKeeper | Layout::Native)
+        !matches!(self, QueueLayout::KazooPlain | QueueLayout::ZooKeeper | QueueLayout::Native)
     }
 }
 
@@ -253,30 +256,30 @@ mod tests {
 
     #[test]
     fn item_names_match_other_libraries() {
-        let name = |layout: Layout, attributes| layout.prefix(&attributes).unwrap();
-        assert_eq!(name(Layout::Curator, attributes(None, 0, None)), "queue-");
-        assert_eq!(name(Layout::CuratorPriority, attributes(Some(5), 0, None)), "queue-100000005");
-        assert_eq!(name(Layout::CuratorPriority, attributes(Some(-1), 0, None)), "queue-0FFFFFFFF");
-        assert_eq!(name(Layout::CuratorDelay, attributes(None, 0x18F_0000_0000, None)), "queue-|18F00000000|");
-        assert_eq!(name(Layout::CuratorId, attributes(None, 0, Some("a/b|c"))), "queue-|a_b_c|");
-        assert_eq!(name(Layout::Kazoo, attributes(None, 0, None)), "entry-100-");
-        assert_eq!(name(Layout::ZooKeeper, attributes(None, 0, None)), "qn-");
+        let name = |layout: QueueLayout, attributes| layout.prefix(&attributes).unwrap();
+        assert_eq!(name(QueueLayout::Curator, attributes(None, 0, None)), "queue-");
+        assert_eq!(name(QueueLayout::CuratorPriority, attributes(Some(5), 0, None)), "queue-100000005");
+        assert_eq!(name(QueueLayout::CuratorPriority, attributes(Some(-1), 0, None)), "queue-0FFFFFFFF");
+        assert_eq!(name(QueueLayout::CuratorDelay, attributes(None, 0x18F_0000_0000, None)), "queue-|18F00000000|");
+        assert_eq!(name(QueueLayout::CuratorId, attributes(None, 0, Some("a/b|c"))), "queue-|a_b_c|");
+        assert_eq!(name(QueueLayout::Kazoo, attributes(None, 0, None)), "entry-100-");
+        assert_eq!(name(QueueLayout::ZooKeeper, attributes(None, 0, None)), "qn-");
     }
 
     #[test]
     fn item_names_round_trip_with_any_sequence_number() {
-        let labels = [
-            (Layout::Curator, attributes(None, 0, None)),
-            (Layout::CuratorPriority, attributes(Some(-7), 0, None)),
-            (Layout::CuratorDelay, attributes(None, 77, None)),
-            (Layout::CuratorId, attributes(None, 0, Some("x-1"))),
-            (Layout::Kazoo, attributes(Some(7), 0, None)),
-            (Layout::KazooPlain, attributes(Some(999), 0, None)),
-            (Layout::ZooKeeper, attributes(None, 0, None)),
-            (Layout::Native, attributes(Some(i32::MIN), 1 << 42, Some("x-1"))),
-            (Layout::Native, attributes(Some(3), 0, None)),
+        let cases = [
+            (QueueLayout::Curator, attributes(None, 0, None)),
+            (QueueLayout::CuratorPriority, attributes(Some(-7), 0, None)),
+            (QueueLayout::CuratorDelay, attributes(None, 77, None)),
+            (QueueLayout::CuratorId, attributes(None, 0, Some("x-1"))),
+            (QueueLayout::Kazoo, attributes(Some(7), 0, None)),
+            (QueueLayout::KazooPlain, attributes(Some(999), 0, None)),
+            (QueueLayout::ZooKeeper, attributes(None, 0, None)),
+            (QueueLayout::Native, attributes(Some(i32::MIN), 1 << 42, Some("x-1"))),
+            (QueueLayout::Native, attributes(Some(3), 0, None)),
         ];
-        for (layout, attributes) in labels {
+        for (layout, attributes) in cases {
             for (sequence, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
                 let name = format!("{}{sequence}", layout.prefix(&attributes).unwrap());
                 let item = layout.parse(&name).unwrap();
@@ -288,7 +291,7 @@ mod tests {
             }
         }
         for foreign in ["_r_0", "queue-", "entry-5", "item-", "queue-x", "\u{fc}"] {
-            for &layout in Layout::ALL {
+            for &layout in QueueLayout::ALL {
                 assert_eq!(layout.parse(foreign), None, "{layout:?} {foreign}");
             }
         }
@@ -297,11 +300,11 @@ mod tests {
     #[test]
     fn unsupported_attributes_are_rejected() {
         for (layout, attributes) in [
-            (Layout::Curator, attributes(Some(1), 0, None)),
-            (Layout::CuratorPriority, attributes(None, 1, None)),
-            (Layout::CuratorDelay, attributes(None, 0, Some("x"))),
-            (Layout::Kazoo, attributes(Some(1000), 0, None)),
-            (Layout::Native, attributes(None, 0, Some("a/b"))),
+            (QueueLayout::Curator, attributes(Some(1), 0, None)),
+            (QueueLayout::CuratorPriority, attributes(None, 1, None)),
+            (QueueLayout::CuratorDelay, attributes(None, 0, Some("x"))),
+            (QueueLayout::Kazoo, attributes(Some(1000), 0, None)),
+            (QueueLayout::Native, attributes(None, 0, Some("a/b"))),
         ] {
             assert!(matches!(layout.prefix(&attributes), Err(Error::Invalid(_))), "{layout:?}");
         }

@@ -27,12 +27,12 @@
 //!
 //! # Fencing
 //!
-//! Like a lock guard, each delivery has a fencing token: [`Held::token`](crate::Held::token).
+//! Like a lock guard, each delivery has a fencing token: [`HeldResource::token`](crate::HeldResource::token).
 //!
 //! # Znode layout
 //!
-//! [`Layout`] selects the naming scheme. The default is compatible with Apache Curator's `DistributedQueue`: items are
-//! `<queue>/queue-<sequence>` and use Curator's payload framing. Using a queue that contains items of a different
+//! [`QueueLayout`] selects the naming scheme. The default is compatible with Apache Curator's `DistributedQueue`: items
+//! are `<queue>/queue-<sequence>` and use Curator's payload framing. Using a queue that contains items of a different
 //! layout is an error.
 //!
 //! A consumer claims an item by creating the ephemeral znode `<locks>/<item>`. It also rewrites the item's data
@@ -63,5 +63,5 @@ mod take;
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use delivery::Delivery;
 pub use handle::Queue;
-pub use layout::Layout;
-pub use put::Put;
+pub use layout::QueueLayout;
+pub use put::QueuePutBuilder;

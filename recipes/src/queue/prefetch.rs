@@ -8,9 +8,9 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tokio::sync::oneshot;
 
-use super::backlog::{Backlog, PickOutcome, ReservedItem};
+use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem};
 use super::delivery::Delivery;
-use super::take::{Consumer, TakeOutcome};
+use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
 use crate::session::timeout::wait_label;
 
@@ -19,13 +19,13 @@ type PendingClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
 
 /// The prefetch state of one delivery stream.
 pub(super) struct Prefetcher<T> {
-    consumer: Consumer<T>,
+    consumer: QueueConsumer<T>,
     /// The pending claims, in queue order.
     claims: VecDeque<PendingClaim<T>>,
 }
 
 impl<T: Send + Sync + 'static> Prefetcher<T> {
-    pub(super) fn new(consumer: Consumer<T>) -> Self {
+    pub(super) fn new(consumer: QueueConsumer<T>) -> Self {
         Prefetcher { consumer, claims: VecDeque::new() }
     }
 
@@ -33,7 +33,7 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
     pub(super) async fn next(&mut self) -> Result<Delivery<T>, Error> {
         let consumer = self.consumer.clone();
         let client = consumer.config.client().await?;
-        let _purpose = wait_label(&client, "queue", &consumer.config.root);
+        let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);
         loop {
             let mut changed = pin!(backlog.changed());
@@ -57,11 +57,13 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
 
     /// Starts claims up to the prefetch limit. If too few items are available, returns the time until the next delayed
     /// item is due.
-    async fn fill(&mut self, client: &Client, backlog: &Arc<Backlog>) -> Result<Option<Duration>, Error> {
+    async fn fill(&mut self, client: &Client, backlog: &Arc<BacklogCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
-                PickOutcome::Item(choice) => self.claims.push_back(spawn_claim(self.consumer.clone(), client, choice)),
-                PickOutcome::Nothing(due_in) => return Ok(due_in),
+                ItemPickOutcome::Item(reserved) => {
+                    self.claims.push_back(spawn_claim(self.consumer.clone(), client, reserved));
+                }
+                ItemPickOutcome::Nothing(due_in) => return Ok(due_in),
             }
         }
         Ok(None)
@@ -71,9 +73,9 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
 /// Claims an item in a background task, which continues while the consumer works. Dropping the receiver releases the
 /// item.
 fn spawn_claim<T: Send + Sync + 'static>(
-    consumer: Consumer<T>,
+    consumer: QueueConsumer<T>,
     client: &Client,
-    choice: ReservedItem,
+    reserved: ReservedItem,
 ) -> PendingClaim<T> {
     let (mut sender, receiver) = oneshot::channel();
     let session = client.clone();
@@ -81,7 +83,7 @@ fn spawn_claim<T: Send + Sync + 'static>(
         let attempt = tokio::select! {
             biased;
             () = sender.closed() => return,
-            attempt = consumer.claim(&session, choice) => attempt,
+            attempt = consumer.claim(&session, reserved) => attempt,
         };
         drop(sender.send(attempt));
     });

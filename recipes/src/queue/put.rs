@@ -15,7 +15,7 @@ use super::config::{QueueConfig, unix_ms};
 use super::item_name::ItemAttributes;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::exactly_once::ExactlyOnce;
+use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::SeriesTail;
 use crate::session::timeout::WaitTimeout;
 
@@ -23,15 +23,15 @@ use crate::session::timeout::WaitTimeout;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::queue::{Layout, Queue};
+/// use menagerie_recipes::queue::{QueueLayout, Queue};
 /// use std::time::Duration;
-/// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native);
+/// let queue = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native);
 /// queue.put(&"later".to_owned()).delay(Duration::from_hours(1)).timeout(Duration::from_secs(60)).await?;
 /// assert!(queue.try_take().await?.is_none());
 /// # Ok(()) });
 /// ```
 #[must_use = "the items are not added until this is awaited"]
-pub struct Put {
+pub struct QueuePutBuilder {
     config: Arc<QueueConfig>,
     attributes: ItemAttributes,
     delay: Option<Duration>,
@@ -39,9 +39,9 @@ pub struct Put {
     timeout: Option<Duration>,
 }
 
-impl Put {
+impl QueuePutBuilder {
     pub(super) fn new(config: Arc<QueueConfig>, items: Result<Vec<Bytes>, Error>) -> Self {
-        Put { config, attributes: ItemAttributes::default(), delay: None, items, timeout: None }
+        QueuePutBuilder { config, attributes: ItemAttributes::default(), delay: None, items, timeout: None }
     }
 
     /// Sets the priority. Items with lower values are delivered first.
@@ -83,7 +83,7 @@ impl Put {
     }
 
     async fn put(self) -> Result<(), Error> {
-        let Put { config, mut attributes, delay, items, .. } = self;
+        let QueuePutBuilder { config, mut attributes, delay, items, .. } = self;
         let items = items?;
         if items.is_empty() {
             return Ok(());
@@ -97,33 +97,33 @@ impl Put {
         let name = path::join(&directory, &config.layout.prefix(&attributes)?);
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(&client, &directory);
-        let mut once = ExactlyOnce::new(&client, &config.receipts());
-        let mut end = None;
+        let mut once = ExactlyOnceWrite::new(&client, &config.receipts());
+        let mut tail = None;
         loop {
             let version = match config.limit {
                 Some(limit) => Some(wait_for_space(&config, &client, items.len(), limit).await?),
                 None => None,
             };
-            if version.is_some_and(|version| end.as_ref().is_some_and(|end: &SeriesTail| end.version != version)) {
-                end = series.tail().await?;
+            if version.is_some_and(|version| tail.as_ref().is_some_and(|tail: &SeriesTail| tail.version != version)) {
+                tail = series.tail().await?;
                 continue;
             }
             let put = once.commit(&description, |mut multi| {
-                if let (Some(version), None) = (version, &end) {
+                if let (Some(version), None) = (version, &tail) {
                     // Serialize bounded puts on the directory's version, so that they cannot jointly exceed the limit.
                     multi = multi.set_data(&directory, "", Version::Is(version));
                 }
-                series.append(multi, &name, &items, end.as_ref())
+                series.append(multi, &name, &items, tail.as_ref())
             });
             match put.await {
                 Err(Error::Client(error)) if error.is_bad_version() => {
                     debug!(path = config.root, "concurrent put changed the queue; retrying");
-                    if end.is_some() {
-                        end = series.tail().await?;
+                    if tail.is_some() {
+                        tail = series.tail().await?;
                     }
                 }
                 // The directory's sequence counter has overflowed.
-                Err(Error::Client(error)) if error.is_node_exists() => end = series.tail().await?,
+                Err(Error::Client(error)) if error.is_node_exists() => tail = series.tail().await?,
                 Err(Error::Client(error)) if error.is_no_node() => {
                     config.create_missing_dir(&client, &directory, error.clone()).await?;
                     config.create_missing_dir(&client, &config.receipts(), error).await?;
@@ -159,7 +159,7 @@ async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize
     }
 }
 
-impl IntoFuture for Put {
+impl IntoFuture for QueuePutBuilder {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -171,9 +171,9 @@ impl IntoFuture for Put {
     }
 }
 
-impl fmt::Debug for Put {
+impl fmt::Debug for QueuePutBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Put")
+        f.debug_struct("QueuePutBuilder")
             .field("path", &self.config.root)
             .field("attributes", &self.attributes)
             .finish_non_exhaustive()

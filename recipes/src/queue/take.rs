@@ -11,12 +11,12 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{Backlog, PickOutcome, ReservedItem, SharedBacklog};
-use super::claim::ItemClaim;
+use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem, SharedBacklog};
+use super::claim::ItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::Delivery;
-use crate::common::codec::AnyCodec;
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::session::timeout::wait_label;
@@ -28,9 +28,9 @@ use crate::session::timeout::wait_label;
 const MAX_WAIT: Duration = Duration::from_mins(1);
 
 /// The consumer state of a queue handle. Clones share one backlog.
-pub(super) struct Consumer<T> {
+pub(super) struct QueueConsumer<T> {
     pub(super) config: Arc<QueueConfig>,
-    pub(super) codec: AnyCodec<T>,
+    pub(super) codec: DynCodec<T>,
     pub(super) shared_backlog: SharedBacklog,
 }
 
@@ -42,7 +42,7 @@ pub(super) enum TakeOutcome<T> {
 }
 
 /// The outcome of trying all free items.
-enum ScanOutcome<T> {
+enum QueueScanOutcome<T> {
     Item(Box<Delivery<T>>),
     /// Some items appeared to be free, but none could be claimed.
     AllMissed,
@@ -50,29 +50,29 @@ enum ScanOutcome<T> {
     Nothing(Option<Duration>),
 }
 
-impl<T> Consumer<T> {
+impl<T> QueueConsumer<T> {
     /// Waits for an item and claims it. Dropping the future leaves the item to other consumers.
     pub(super) async fn take(&self) -> Result<Delivery<T>, Error> {
         let client = self.config.client().await?;
-        let _purpose = wait_label(&client, "queue", &self.config.root);
+        let _wait_label = wait_label(&client, "queue", &self.config.root);
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         loop {
             // Subscribe before scanning, so that a change during the scan is not missed.
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();
             match self.claim_first_free(&client, &backlog, true).await? {
-                ScanOutcome::Item(delivery) => {
+                QueueScanOutcome::Item(delivery) => {
                     self.shared_backlog.retain(&backlog);
                     return Ok(*delivery);
                 }
-                ScanOutcome::AllMissed => {}
-                ScanOutcome::Nothing(due_in) => self.wait(&backlog, changed, due_in).await,
+                QueueScanOutcome::AllMissed => {}
+                QueueScanOutcome::Nothing(due_in) => self.wait(&backlog, changed, due_in).await,
             }
         }
     }
 
     /// Waits until the backlog changes, `due_in` elapses or `MAX_WAIT` elapses.
-    pub(super) async fn wait(&self, backlog: &Backlog, changed: Pin<&mut Notified<'_>>, due_in: Option<Duration>) {
+    pub(super) async fn wait(&self, backlog: &BacklogCache, changed: Pin<&mut Notified<'_>>, due_in: Option<Duration>) {
         let wait_time = due_in.map_or(MAX_WAIT, |due_in| due_in.min(MAX_WAIT));
         let change = tokio::time::timeout(wait_time, changed);
         if change.instrument(debug_span!("queue.wait", path = self.config.root)).await.is_err() && wait_time == MAX_WAIT
@@ -86,30 +86,30 @@ impl<T> Consumer<T> {
         let client = self.config.client().await?;
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         Ok(match self.claim_first_free(&client, &backlog, false).await? {
-            ScanOutcome::Item(delivery) => {
+            QueueScanOutcome::Item(delivery) => {
                 self.shared_backlog.retain(&backlog);
                 Some(*delivery)
             }
-            ScanOutcome::AllMissed | ScanOutcome::Nothing(_) => None,
+            QueueScanOutcome::AllMissed | QueueScanOutcome::Nothing(_) => None,
         })
     }
 
     async fn claim_first_free(
         &self,
         client: &Client,
-        backlog: &Arc<Backlog>,
+        backlog: &Arc<BacklogCache>,
         is_waiting: bool,
-    ) -> Result<ScanOutcome<T>, Error> {
+    ) -> Result<QueueScanOutcome<T>, Error> {
         let mut tried = BTreeSet::new();
         loop {
             let reserved = match backlog.pick(&self.config, client, &tried, is_waiting).await? {
-                PickOutcome::Item(reserved) => reserved,
-                PickOutcome::Nothing(due_in) if tried.is_empty() => return Ok(ScanOutcome::Nothing(due_in)),
-                PickOutcome::Nothing(_) => return Ok(ScanOutcome::AllMissed),
+                ItemPickOutcome::Item(reserved) => reserved,
+                ItemPickOutcome::Nothing(due_in) if tried.is_empty() => return Ok(QueueScanOutcome::Nothing(due_in)),
+                ItemPickOutcome::Nothing(_) => return Ok(QueueScanOutcome::AllMissed),
             };
             tried.insert(reserved.name.clone());
             if let TakeOutcome::Taken(delivery) = self.claim(client, reserved).await? {
-                return Ok(ScanOutcome::Item(delivery));
+                return Ok(QueueScanOutcome::Item(delivery));
             }
         }
     }
@@ -120,7 +120,12 @@ impl<T> Consumer<T> {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
-                warn!(path = self.config.root, item = reserved.name, %error, "queue item too large to claim; skipping it");
+                warn!(
+                    path = self.config.root,
+                    item = reserved.name,
+                    %error,
+                    "queue item too large to claim; skipping it"
+                );
                 reserved.mark_oversized();
                 Ok(TakeOutcome::Missed)
             }
@@ -145,7 +150,8 @@ impl<T> Consumer<T> {
                 return Ok(TakeOutcome::Missed);
             }
         };
-        let Some(claimed) = (ItemClaim { client, config, name, data: data.clone(), stat }).acquire().await? else {
+        let Some(claimed) = (ItemClaimAttempt { client, config, name, data: data.clone(), stat }).acquire().await?
+        else {
             reserved.record_lost_race();
             return Ok(TakeOutcome::Missed);
         };
@@ -166,9 +172,9 @@ impl<T> Consumer<T> {
     }
 }
 
-impl<T> Clone for Consumer<T> {
+impl<T> Clone for QueueConsumer<T> {
     fn clone(&self) -> Self {
-        let Consumer { config, codec, shared_backlog } = self;
-        Consumer { config: Arc::clone(config), codec: Arc::clone(codec), shared_backlog: shared_backlog.clone() }
+        let QueueConsumer { config, codec, shared_backlog } = self;
+        QueueConsumer { config: Arc::clone(config), codec: Arc::clone(codec), shared_backlog: shared_backlog.clone() }
     }
 }

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Call, Client, Created, Version, WeakClient};
+use menagerie_core::client::{self, Call, Client, CreatedNode, Version, WeakClient};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -76,10 +76,10 @@ impl NodeIdentity {
 
 /// The result of a cleanup that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Removal {
+pub(crate) enum CleanupOutcome {
     /// The znode was deleted, most likely by this cleanup.
     Removed,
-    /// There was no znode to delete.
+    /// Nothing was deleted: the znode did not exist, did not match the target, or the client had been dropped.
     Missing,
     /// No server has responded for a whole session timeout. Either the znode has expired with the session, or the
     /// cleanup, which stays queued, deletes it after a reconnect.
@@ -88,20 +88,20 @@ pub(crate) enum Removal {
 
 /// A drop guard that deletes a znode in the background.
 #[derive(Debug)]
-pub(crate) struct Cleanup {
-    worker: Arc<CleanupWorker>,
-    /// `None` once the request has been submitted or disarmed.
+pub(crate) struct CleanupGuard {
+    worker: Arc<CleanupWorkerHandle>,
+    /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<CleanupRequest>,
     outcome: watch::Receiver<Option<CleanupResult>>,
 }
 
-/// The result of a cleanup.
-pub(crate) type CleanupResult = Result<Removal, client::Error>;
+/// The outcome of a background delete, or the error that made it give up.
+pub(crate) type CleanupResult = Result<CleanupOutcome, client::Error>;
 
-impl Cleanup {
+impl CleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
     pub(crate) fn arm(client: &Client, target: CleanupTarget) -> Self {
-        let worker = client.extension(|| CleanupWorker::start(client));
+        let worker = client.extension(|| CleanupWorkerHandle::start(client));
         let (done, outcome) = watch::channel(None);
         let request = CleanupRequest {
             client: client.downgrade(),
@@ -112,15 +112,15 @@ impl Cleanup {
             first_attempt: None,
             done,
         };
-        Cleanup { worker, request: Some(request), outcome }
+        CleanupGuard { worker, request: Some(request), outcome }
     }
 
-    /// Like [`Cleanup::arm`], but for any create mode.
+    /// Like [`CleanupGuard::arm`], but for any create mode.
     ///
     /// For a non-ephemeral znode, the cleanup keeps the session open until the delete is done, even if all other
     /// clients are dropped.
     pub(crate) fn arm_for(client: &Client, mode: CreateMode, target: CleanupTarget) -> Self {
-        let mut cleanup = Cleanup::arm(client, target);
+        let mut cleanup = CleanupGuard::arm(client, target);
         if let Some(request) = cleanup.request.as_mut().filter(|_| !mode.is_ephemeral()) {
             request.session = Some(client.clone());
         }
@@ -136,7 +136,7 @@ impl Cleanup {
 
     /// Awaits the create of the znode that this cleanup covers. If the future is dropped, the cleanup keeps the pending
     /// call and uses its reply to find the znode.
-    pub(crate) async fn track_create(&mut self, create: Call<Created>) -> Result<Created, client::Error> {
+    pub(crate) async fn track_create(&mut self, create: Call<CreatedNode>) -> Result<CreatedNode, client::Error> {
         let Some(request) = &mut self.request else { return create.await };
         let reply = request.create.insert(create).await;
         request.create = None;
@@ -161,8 +161,8 @@ impl Cleanup {
         self.outcome()
     }
 
-    /// Like [`Cleanup::finish`], but for an ephemeral znode returns [`Removal::Unconfirmed`] if no server responds
-    /// within the session timeout.
+    /// Like [`CleanupGuard::finish`], but for an ephemeral znode returns [`CleanupOutcome::Unconfirmed`] if no server
+    /// responds within the session timeout.
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = CleanupResult> + Send + use<> {
         let request = self.request.as_ref().filter(|request| request.session.is_none());
         let client = request.map(|request| request.client.clone());
@@ -171,7 +171,7 @@ impl Cleanup {
             tokio::select! {
                 biased;
                 outcome = removed => outcome,
-                () = server_silence(client) => Ok(Removal::Unconfirmed),
+                () = server_silence(client) => Ok(CleanupOutcome::Unconfirmed),
             }
         }
     }
@@ -183,7 +183,7 @@ impl Cleanup {
             let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
             // The channel closes without a result only if the cleanup was disarmed or the session's runtime has shut
             // down.
-            known.unwrap_or(Ok(Removal::Missing))
+            known.unwrap_or(Ok(CleanupOutcome::Missing))
         }
     }
 
@@ -195,7 +195,7 @@ impl Cleanup {
     }
 }
 
-impl Drop for Cleanup {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
         self.submit();
     }
@@ -222,7 +222,7 @@ async fn server_silence(client: Option<WeakClient>) {
 
 /// The handle to a session's cleanup task, stored as a client extension.
 #[derive(Debug)]
-struct CleanupWorker {
+struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<CleanupRequest>,
 }
 
@@ -237,18 +237,18 @@ struct CleanupRequest {
     retry_after_expiry: bool,
     target: CleanupTarget,
     /// The pending create of the znode, if its reply has not arrived.
-    create: Option<Call<Created>>,
+    create: Option<Call<CreatedNode>>,
     /// The first delete attempt, if it was sent when the request was submitted.
     first_attempt: Option<Call<()>>,
     done: watch::Sender<Option<CleanupResult>>,
 }
 
-impl CleanupWorker {
+impl CleanupWorkerHandle {
     /// Spawns the cleanup task on the session's runtime. The task ends when the session's last client is dropped.
     fn start(client: &Client) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         client.spawn(run_worker(requests));
-        CleanupWorker { requests: sender }
+        CleanupWorkerHandle { requests: sender }
     }
 
     fn submit(&self, request: CleanupRequest) {
@@ -318,7 +318,7 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
     // A prefixed target means that the creator never saw the reply to its create.
     let is_orphan = matches!(request.target, CleanupTarget::Prefixed { .. });
     if !request.resolve_create().await {
-        request.done.send_replace(Some(Ok(Removal::Missing)));
+        request.done.send_replace(Some(Ok(CleanupOutcome::Missing)));
         return;
     }
     let mut backoff = Backoff::new();
@@ -330,7 +330,7 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
         };
         match removal {
             // An earlier attempt whose reply was lost may have deleted the znode.
-            Ok(Removal::Missing) if may_have_deleted => break Ok(Removal::Removed),
+            Ok(CleanupOutcome::Missing) if may_have_deleted => break Ok(CleanupOutcome::Removed),
             Err(error) if error.is_retryable() || error.is_bad_version() => {
                 may_have_deleted |= error.may_have_applied();
                 debug!(target = ?request.target, %error, "cleanup failed; retrying");
@@ -343,7 +343,7 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
             outcome => break outcome,
         }
     };
-    if is_orphan && matches!(outcome, Ok(Removal::Removed)) {
+    if is_orphan && matches!(outcome, Ok(CleanupOutcome::Removed)) {
         metrics::orphan_removed();
     }
     match &outcome {
@@ -369,7 +369,7 @@ async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut Cle
         CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
         CleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
             Some(name) => delete(client, &path::join(directory, &name), Version::Any).await,
-            None => Ok(Removal::Missing),
+            None => Ok(CleanupOutcome::Missing),
         },
         CleanupTarget::Marked { path, mark } => {
             delete_if(client, path, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
@@ -405,16 +405,17 @@ async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Erro
     }
 }
 
-/// Deletes `path` and `children` if all have version 0. Returns `Removal::Missing` if any of them has been written.
+/// Deletes `path` and `children` if all have version 0. Returns `CleanupOutcome::Missing` if any of them has been
+/// written.
 async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> CleanupResult {
     let delete = |client: &Client| {
         let multi = children.iter().fold(client.multi(), |multi, child| multi.delete(child, 0));
         multi.delete(path, 0).commit()
     };
     match call_weak(client, delete).await {
-        Some(Ok(_)) => Ok(Removal::Removed),
+        Some(Ok(_)) => Ok(CleanupOutcome::Removed),
         Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => Err(error),
-        _ => Ok(Removal::Missing),
+        _ => Ok(CleanupOutcome::Missing),
     }
 }
 
@@ -425,13 +426,13 @@ async fn delete_if(
 ) -> CleanupResult {
     // Send both requests together, so that the read cannot see a znode that this session creates later.
     let Some((synced, read)) = client.upgrade().map(|client| (client.sync(path), client.get_data(path))) else {
-        return Ok(Removal::Missing);
+        return Ok(CleanupOutcome::Missing);
     };
     synced.await?;
     match read.await {
         Ok((data, stat)) if should_delete(&data, &stat) => delete(client, path, Version::Is(stat.version)).await,
         Err(error) if !error.is_no_node() => Err(error),
-        _ => Ok(Removal::Missing),
+        _ => Ok(CleanupOutcome::Missing),
     }
 }
 
@@ -441,9 +442,9 @@ async fn delete(client: &WeakClient, path: &str, version: Version) -> CleanupRes
 
 fn removal(deleted: Option<Result<(), client::Error>>) -> CleanupResult {
     match deleted {
-        Some(Ok(())) => Ok(Removal::Removed),
+        Some(Ok(())) => Ok(CleanupOutcome::Removed),
         Some(Err(error)) if !error.is_no_node() => Err(error),
-        _ => Ok(Removal::Missing),
+        _ => Ok(CleanupOutcome::Missing),
     }
 }
 
@@ -475,7 +476,10 @@ mod tests {
             assert!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await.is_err());
             set_perms(Perms::ALL).await?;
             client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
-            assert_eq!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await?, Removal::Missing);
+            assert_eq!(
+                remove(&client.downgrade(), &SharedListings::default(), &mut target).await?,
+                CleanupOutcome::Missing
+            );
             assert_eq!(client.get_data(&path).await?.0, "next");
             client.delete(&path, -1).await?;
         }
@@ -491,7 +495,10 @@ mod tests {
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
         let identity = NodeIdentity::Unanswered("ours".into());
         let mut target = CleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
-        assert_eq!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await?, Removal::Missing);
+        assert_eq!(
+            remove(&client.downgrade(), &SharedListings::default(), &mut target).await?,
+            CleanupOutcome::Missing
+        );
         assert_eq!(client.get_data("/settings").await?.0, "theirs");
         Ok(())
     }

@@ -4,10 +4,10 @@
 //! on the receipt if the write was already applied, and applies the write otherwise. No read is needed, so later
 //! changes by other clients do not matter.
 
-use menagerie_core::client::{self, Client, Multi, MultiOutcome};
+use menagerie_core::client::{self, Client, MultiBuilder, MultiOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
-use super::cleanup::{Cleanup, CleanupTarget};
+use super::cleanup::{CleanupGuard, CleanupTarget};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::Backoff;
@@ -22,18 +22,18 @@ pub(crate) const FIRST_OP_INDEX: usize = 1;
 pub(crate) type AppliedOutcomes = Option<Vec<MultiOutcome>>;
 
 /// A single exactly-once write. Dropping it deletes the receipt in the background.
-pub(crate) struct ExactlyOnce<'a> {
+pub(crate) struct ExactlyOnceWrite<'a> {
     client: &'a Client,
     receipt: String,
-    /// `None` until the first attempt, because no receipt can exist before then.
-    cleanup: Option<Cleanup>,
+    /// The guard that deletes the receipt. `None` until the first attempt, because no receipt can exist before then.
+    cleanup: Option<CleanupGuard>,
 }
 
-impl<'a> ExactlyOnce<'a> {
+impl<'a> ExactlyOnceWrite<'a> {
     /// Prepares a write whose receipt is a child of `directory`.
     pub(crate) fn new(client: &'a Client, directory: &str) -> Self {
         let receipt = path::join(directory, &format!("{RECEIPT_PREFIX}{}", random::guid()));
-        ExactlyOnce { client, receipt, cleanup: None }
+        ExactlyOnceWrite { client, receipt, cleanup: None }
     }
 
     /// Retries the write until it is known to be applied, and returns the outcomes unless their reply was lost.
@@ -47,9 +47,9 @@ impl<'a> ExactlyOnce<'a> {
     pub(crate) async fn commit(
         &mut self,
         description: &str,
-        write: impl Fn(Multi) -> Multi,
+        write: impl Fn(MultiBuilder) -> MultiBuilder,
     ) -> Result<AppliedOutcomes, Error> {
-        self.cleanup.get_or_insert_with(|| Cleanup::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
+        self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
         loop {

@@ -19,7 +19,8 @@ pub(crate) struct SharedListings(Mutex<BTreeMap<String, Arc<SharedListing>>>);
 struct SharedListing {
     /// The number of callers so far. Each caller takes the next value as its sequence number.
     callers: AtomicU64,
-    /// The highest caller number that the latest listing is fresh enough for, and that listing.
+    /// The latest listing, paired with the sequence number of the last caller that may reuse it. Later callers must
+    /// list again.
     last: tokio::sync::Mutex<(u64, SortedNames)>,
 }
 

@@ -10,23 +10,23 @@ use crate::common::retry;
 /// ```
 /// # use menagerie_core::client::Client;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, Lock, Parents};
+/// use menagerie_recipes::{Error, Lock, ParentPolicy};
 /// let lock = Lock::at("/app/lock").on(&client);
-/// let result = lock.acquire().parents(Parents::Require).await;
+/// let result = lock.acquire().parents(ParentPolicy::Require).await;
 /// assert!(matches!(result, Err(Error::Client(error)) if error.is_no_node()));
 /// lock.acquire().await?.release().await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum Parents {
-    /// Creates them as container znodes, which the server deletes after their last child is gone. Falls back to
-    /// persistent znodes on servers older than 3.5.
+pub enum ParentPolicy {
+    /// Creates missing parents as container znodes, which the server deletes after their last child is gone. Falls back
+    /// to persistent znodes on servers older than 3.5.
     #[default]
     Container,
-    /// Creates them as persistent znodes.
+    /// Creates missing parents as persistent znodes.
     Persistent,
-    /// Does not create them, and fails with `NONODE`.
+    /// Does not create missing parents. The operation fails with `NONODE` instead.
     Require,
 }
 
@@ -34,8 +34,8 @@ pub enum Parents {
 ///
 /// Other clients may create or delete them concurrently, so the caller must retry its own create and call this again if
 /// necessary.
-pub(crate) async fn ensure(client: &Client, directory: &str, parents: Parents) -> Result<(), client::Error> {
-    let mode = if parents == Parents::Persistent { CreateMode::Persistent } else { CreateMode::Container };
+pub(crate) async fn ensure(client: &Client, directory: &str, parents: ParentPolicy) -> Result<(), client::Error> {
+    let mode = if parents == ParentPolicy::Persistent { CreateMode::Persistent } else { CreateMode::Container };
     // Walk up until a create succeeds, then back down. `missing` is the stack of paths still to create.
     let mut missing = vec![directory];
     while let Some(&next) = missing.last() {
@@ -58,7 +58,7 @@ pub(crate) async fn ensure(client: &Client, directory: &str, parents: Parents) -
 pub(crate) async fn prepare_create_retry(
     client: &Client,
     directory: &str,
-    parents: Parents,
+    parents: ParentPolicy,
     error: client::Error,
 ) -> Result<(), crate::common::error::Error> {
     if error.is_no_node() {
@@ -74,14 +74,14 @@ pub(crate) async fn prepare_create_retry(
 /// Creates `directory` after a request failed with `NONODE`, so that the caller can retry.
 ///
 /// # Errors
-/// Returns `no_node` if `parents` is `Parents::Require`, or a non-retryable error from creating the znodes.
+/// Returns `no_node` if `parents` is `ParentPolicy::Require`, or a non-retryable error from creating the znodes.
 pub(crate) async fn create_missing_parents(
     client: &Client,
     directory: &str,
-    parents: Parents,
+    parents: ParentPolicy,
     no_node: client::Error,
 ) -> Result<(), client::Error> {
-    if parents == Parents::Require {
+    if parents == ParentPolicy::Require {
         return Err(no_node);
     }
     match ensure(client, directory, parents).await {
@@ -114,8 +114,9 @@ fn is_unsupported(error: &client::Error) -> bool {
 /// Defines the `parents` and `timeout` methods for a builder that has fields with these names.
 macro_rules! parents_and_timeout {
     () => {
-        /// Sets how missing parent znodes are created. Defaults to [`Parents::Container`](crate::Parents::Container).
-        pub fn parents(mut self, parents: Parents) -> Self {
+        /// Sets how missing parent znodes are created. Defaults to
+        /// [`ParentPolicy::Container`](crate::ParentPolicy::Container).
+        pub fn parents(mut self, parents: ParentPolicy) -> Self {
             self.parents = parents;
             self
         }

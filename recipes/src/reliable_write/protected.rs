@@ -5,7 +5,7 @@ use menagerie_core::client::{self, Call, Client, WeakClient};
 use menagerie_core::wire::{Stat, path};
 use uuid::Uuid;
 
-use super::parents::Parents;
+use super::parents::ParentPolicy;
 use crate::common::number::{self, SequenceNumber};
 
 /// The naming scheme for a lock's znodes.
@@ -15,9 +15,9 @@ use crate::common::number::{self, SequenceNumber};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, Lock, Naming};
+/// use menagerie_recipes::{Error, Lock, LockNaming};
 /// let lock = Lock::at("/lock").on(&client);
-/// let guard = lock.acquire().naming(Naming::Kazoo).await?;
+/// let guard = lock.acquire().naming(LockNaming::Kazoo).await?;
 /// assert!(guard.path().ends_with("__lock__0000000000"));
 /// // A contender with a different naming scheme is rejected.
 /// assert!(matches!(lock.acquire().await, Err(Error::ForeignNames { .. })));
@@ -25,7 +25,7 @@ use crate::common::number::{self, SequenceNumber};
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum Naming {
+pub enum LockNaming {
     /// Compatible with Apache Curator's `InterProcessMutex`: `_c_<uuid>-lock-<sequence>`.
     #[default]
     Curator,
@@ -49,7 +49,7 @@ pub enum Naming {
 
 /// The classification of a child name in a wait queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NameKind {
+pub(crate) enum ChildNameKind {
     /// A contender of this naming scheme, with its sequence number.
     Contender(SequenceNumber),
     /// A sequential znode from another recipe or naming scheme.
@@ -63,14 +63,14 @@ pub(crate) trait NamingScheme: Send + Sync + 'static {
     /// Returns the name for a new contender, without the sequence number.
     fn prefix(&self, guid: Uuid) -> String;
 
-    fn classify(&self, name: &str) -> NameKind;
+    fn classify(&self, name: &str) -> ChildNameKind;
 
     /// Returns `true` if this contender is blocked by the earlier contender named `ahead`.
     fn waits_for(&self, ahead: &str) -> bool;
 
     /// Returns the default way to create missing parent znodes.
-    fn parents(&self) -> Parents {
-        Parents::default()
+    fn parents(&self) -> ParentPolicy {
+        ParentPolicy::default()
     }
 }
 
@@ -82,24 +82,24 @@ pub(crate) fn sequence(name: &str, before: &str, marker: &str) -> Option<Sequenc
 }
 
 /// Classifies `name`, given the sequence number that the expected scheme parsed from it, if any.
-pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> NameKind {
+pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> ChildNameKind {
     match sequence {
-        Some(sequence) => NameKind::Contender(sequence),
-        None if looks_sequential(name) => NameKind::Foreign,
-        None => NameKind::Other,
+        Some(sequence) => ChildNameKind::Contender(sequence),
+        None if looks_sequential(name) => ChildNameKind::Foreign,
+        None => ChildNameKind::Other,
     }
 }
 
-impl NamingScheme for Naming {
+impl NamingScheme for LockNaming {
     fn prefix(&self, guid: Uuid) -> String {
         let (before, marker) = self.parts();
         match self {
-            Naming::Kazoo => format!("{before}{}{marker}", guid.simple()),
+            LockNaming::Kazoo => format!("{before}{}{marker}", guid.simple()),
             _ => format!("{before}{guid}{marker}"),
         }
     }
 
-    fn classify(&self, name: &str) -> NameKind {
+    fn classify(&self, name: &str) -> ChildNameKind {
         let (before, marker) = self.parts();
         kind_of(name, sequence(name, before, marker))
     }
@@ -108,12 +108,12 @@ impl NamingScheme for Naming {
         true
     }
 
-    fn parents(&self) -> Parents {
-        if *self == Naming::Kazoo { Parents::Persistent } else { Parents::default() }
+    fn parents(&self) -> ParentPolicy {
+        if *self == LockNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
     }
 }
 
-impl Naming {
+impl LockNaming {
     /// Returns the sequence suffix of a contender's znode name, as text.
     pub(crate) fn digits<'a>(&self, name: &'a str) -> Option<&'a str> {
         name.rsplit_once(self.parts().1).map(|(_, digits)| digits)
@@ -121,10 +121,10 @@ impl Naming {
 
     fn parts(&self) -> (&str, &str) {
         match self {
-            Naming::Curator => ("_c_", "-lock-"),
-            Naming::Kazoo => ("", "__lock__"),
-            Naming::ZooKeeper => ("", "-lock-"),
-            Naming::Custom { before, marker } => (before, marker),
+            LockNaming::Curator => ("_c_", "-lock-"),
+            LockNaming::Kazoo => ("", "__lock__"),
+            LockNaming::ZooKeeper => ("", "-lock-"),
+            LockNaming::Custom { before, marker } => (before, marker),
         }
     }
 }
@@ -184,27 +184,27 @@ mod tests {
 
     #[test]
     fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
-        let profiles = [
-            Naming::Curator,
-            Naming::Kazoo,
-            Naming::ZooKeeper,
-            Naming::Custom { before: "x-".into(), marker: "#".into() },
+        let schemes = [
+            LockNaming::Curator,
+            LockNaming::Kazoo,
+            LockNaming::ZooKeeper,
+            LockNaming::Custom { before: "x-".into(), marker: "#".into() },
         ];
-        for writer in &profiles {
+        for writer in &schemes {
             let name = format!("{}0000000042", writer.prefix(GUID));
-            for reader in &profiles {
-                let expected = if reader == writer { NameKind::Contender(42) } else { NameKind::Foreign };
+            for reader in &schemes {
+                let expected = if reader == writer { ChildNameKind::Contender(42) } else { ChildNameKind::Foreign };
                 assert_eq!(reader.classify(&name), expected, "{reader:?} reads {name}");
             }
         }
-        assert_eq!(Naming::Curator.prefix(GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-lock-");
-        assert_eq!(Naming::Kazoo.prefix(GUID), "0123456789abcdef0123456789abcdef__lock__");
+        assert_eq!(LockNaming::Curator.prefix(GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-lock-");
+        assert_eq!(LockNaming::Kazoo.prefix(GUID), "0123456789abcdef0123456789abcdef__lock__");
     }
 
     #[test]
     fn other_recipes_are_foreign_and_other_znodes_are_ignored() {
         let write = "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__0000000001";
-        assert_eq!(Naming::Curator.classify(write), NameKind::Foreign);
-        assert_eq!(Naming::Curator.classify("config"), NameKind::Other);
+        assert_eq!(LockNaming::Curator.classify(write), ChildNameKind::Foreign);
+        assert_eq!(LockNaming::Curator.classify("config"), ChildNameKind::Other);
     }
 }

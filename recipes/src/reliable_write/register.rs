@@ -6,8 +6,8 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::{CreateMode, Stat, path};
 use tracing::debug;
 
-use super::exactly_once::ExactlyOnce;
-use super::parents::{self, Parents};
+use super::exactly_once::ExactlyOnceWrite;
+use super::parents::{self, ParentPolicy};
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
 
@@ -15,10 +15,10 @@ use crate::common::retry::{Backoff, until_answered};
 pub(crate) struct CasRegister<'a> {
     client: &'a Client,
     path: &'a str,
-    parents: Parents,
-    /// Makes each write exactly-once by creating a receipt child. `None` in bare mode, which writes only the znode
-    /// itself.
-    once: Option<ExactlyOnce<'a>>,
+    parents: ParentPolicy,
+    /// Makes each write exactly-once by creating a receipt child. `None` if receipts are disabled, in which case only
+    /// the znode itself is written.
+    once: Option<ExactlyOnceWrite<'a>>,
 }
 
 /// The outcome of a write whose reply was lost.
@@ -32,8 +32,8 @@ enum LostWriteOutcome {
 }
 
 impl<'a> CasRegister<'a> {
-    pub(crate) fn new(client: &'a Client, path: &'a str, bare: bool, parents: Parents) -> Self {
-        let once = (!bare).then(|| ExactlyOnce::new(client, path));
+    pub(crate) fn new(client: &'a Client, path: &'a str, without_receipts: bool, parents: ParentPolicy) -> Self {
+        let once = (!without_receipts).then(|| ExactlyOnceWrite::new(client, path));
         CasRegister { client, path, parents, once }
     }
 
@@ -78,7 +78,9 @@ impl<'a> CasRegister<'a> {
         data: &Bytes,
     ) -> Result<bool, Error> {
         let path = self.path;
-        let Some(once) = &mut self.once else { return self.compare_and_set_bare(description, seen, data).await };
+        let Some(once) = &mut self.once else {
+            return self.compare_and_set_without_receipt(description, seen, data).await;
+        };
         match once.commit(description, |multi| multi.set_data(path, data.clone(), Version::Is(seen.version))).await {
             Ok(_) => Ok(true),
             Err(Error::Client(error)) if is_conflict(&error) => Ok(false),
@@ -86,7 +88,12 @@ impl<'a> CasRegister<'a> {
         }
     }
 
-    async fn compare_and_set_bare(&self, description: &str, seen: &Stat, data: &Bytes) -> Result<bool, Error> {
+    async fn compare_and_set_without_receipt(
+        &self,
+        description: &str,
+        seen: &Stat,
+        data: &Bytes,
+    ) -> Result<bool, Error> {
         let mut backoff = Backoff::new();
         loop {
             match self.client.set_data(self.path, data.clone(), Version::Is(seen.version)).await {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, CreateOptions, Multi, MultiOutcome, Version};
+use menagerie_core::client::{self, Client, CreateOptions, MultiBuilder, MultiOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
@@ -41,11 +41,11 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
     /// fails with `BADVERSION` if another client has appended since `tail` was read.
     pub(crate) fn append<'d>(
         &self,
-        multi: Multi,
+        multi: MultiBuilder,
         stem: &str,
         data: impl IntoIterator<Item = &'d Bytes>,
         tail: Option<&SeriesTail>,
-    ) -> Multi {
+    ) -> MultiBuilder {
         let creates = data.into_iter().enumerate();
         let Some(tail) = tail else {
             let options = self.options(CreateMode::PersistentSequential);
@@ -82,7 +82,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
         }
     }
 
-    fn claim_tail(&self, multi: Multi, tail: &SeriesTail) -> Multi {
+    fn claim_tail(&self, multi: MultiBuilder, tail: &SeriesTail) -> MultiBuilder {
         multi.set_data(self.directory, tail.data.clone(), Version::Is(tail.version))
     }
 

@@ -9,17 +9,17 @@ use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
 use super::guard::RwNodeParams;
-use super::naming::RwScheme;
-use super::{Access, RwContender, RwGuard, RwNaming};
+use super::naming::RwNamingScheme;
+use super::{RwContender, RwLockAccess, RwLockGuard, RwNaming};
 use crate::common::error::Error;
-use crate::guard::held::{Held, with};
+use crate::guard::held::{HeldResource, with};
 use crate::session::ambient;
 use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::contenders::list;
 use crate::wait_queue::ticket::Ticket;
 
-/// A builder for acquiring a read-write lock with [`Read`](super::Read) or [`Write`](super::Write) access. Await it to
-/// wait for the lock and get a guard.
+/// A builder for acquiring a read-write lock with [`ReadAccess`](super::ReadAccess) or
+/// [`WriteAccess`](super::WriteAccess) access. Await it to wait for the lock and get a guard.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -36,19 +36,19 @@ use crate::wait_queue::ticket::Ticket;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the lock is not acquired until this is awaited"]
-pub struct AcquireRw<A> {
+pub struct RwLockBuilder<A> {
     options: AcquireOptions,
     naming: RwNaming,
     access: PhantomData<A>,
 }
 
-impl<A: Access> AcquireRw<A> {
-    with!(RwGuard<A>, RwGuard::release);
+impl<A: RwLockAccess> RwLockBuilder<A> {
+    with!(RwLockGuard<A>, RwLockGuard::release);
 
     options!();
 
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        AcquireRw {
+        RwLockBuilder {
             options: AcquireOptions::new(client, path, "rw_lock"),
             naming: RwNaming::default(),
             access: PhantomData,
@@ -67,7 +67,7 @@ impl<A: Access> AcquireRw<A> {
     ///
     /// A reader succeeds if no writer is in the queue. A writer succeeds if the queue is empty. The timeout still
     /// limits the requests to the server.
-    pub async fn try_acquire(self) -> Result<Option<RwGuard<A>>, Error> {
+    pub async fn try_acquire(self) -> Result<Option<RwLockGuard<A>>, Error> {
         let held = self.options.wait_timeout().apply(self.options.try_now(self.naming_scheme())).await?;
         Ok(held.map(self.guard_factory()))
     }
@@ -76,7 +76,7 @@ impl<A: Access> AcquireRw<A> {
     ///
     /// The timeout applies to joining the queue only. A reader's [position](crate::Ticket::position) counts the
     /// contenders up to and including the last writer ahead of it.
-    pub async fn enqueue(self) -> Result<Ticket<RwGuard<A>>, Error> {
+    pub async fn enqueue(self) -> Result<Ticket<RwLockGuard<A>>, Error> {
         let entry = self.options.wait_timeout().apply(self.options.enqueue(self.naming_scheme())).await?;
         Ok(Ticket::new(entry, self.options.hold_options, self.guard_factory()))
     }
@@ -94,19 +94,19 @@ impl<A: Access> AcquireRw<A> {
         Ok(with_mode.collect())
     }
 
-    fn naming_scheme(&self) -> RwScheme {
-        RwScheme { naming: self.naming, mode: A::MODE }
+    fn naming_scheme(&self) -> RwNamingScheme {
+        RwNamingScheme { naming: self.naming, mode: A::MODE }
     }
 
-    fn guard_factory(&self) -> impl FnOnce(Held) -> RwGuard<A> + Send + Sync + use<A> {
+    fn guard_factory(&self) -> impl FnOnce(HeldResource) -> RwLockGuard<A> + Send + Sync + use<A> {
         let (naming, payload) = (self.naming, self.options.payload.clone());
         let params = RwNodeParams { naming, payload };
-        |held| RwGuard::new(held, params)
+        |held| RwLockGuard::new(held, params)
     }
 }
 
-impl<A: Access> IntoFuture for AcquireRw<A> {
-    type Output = Result<RwGuard<A>, Error>;
+impl<A: RwLockAccess> IntoFuture for RwLockBuilder<A> {
+    type Output = Result<RwLockGuard<A>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Joins the wait queue and waits for the lock.

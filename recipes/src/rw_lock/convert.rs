@@ -7,17 +7,17 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tracing::debug;
 
-use super::naming::RwScheme;
-use super::{Mode, ReadGuard, RwGuard, WriteGuard};
+use super::naming::RwNamingScheme;
+use super::{ReadGuard, RwLockGuard, RwLockMode, WriteGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
-use crate::guard::held::Held;
+use crate::guard::held::HeldResource;
 use crate::wait_queue::queue::contenders;
-use crate::wait_queue::replacement::Replacement;
+use crate::wait_queue::replacement::ReplacementNode;
 
 impl WriteGuard {
-    /// Converts this write guard into a read guard, with the same queue position and [token](Held::token).
+    /// Converts this write guard into a read guard, with the same queue position and [token](HeldResource::token).
     ///
     /// Readers that are waiting directly behind this guard acquire the lock too. No writer can acquire it in between,
     /// because one multi replaces the write znode with a read znode. A revocation request that this guard has not yet
@@ -30,8 +30,8 @@ impl WriteGuard {
     /// # Cancel safety
     /// Dropping the future releases the lock.
     pub async fn downgrade(self) -> Result<ReadGuard, Error> {
-        let replacement = self.replacement(Mode::Write, Mode::Read)?;
-        let RwGuard { held, params, .. } = self;
+        let replacement = self.replacement(RwLockMode::Write, RwLockMode::Read)?;
+        let RwLockGuard { held, params, .. } = self;
         let (writer, token, hold_options) = (held.path().to_owned(), held.token(), held.remaining_options());
         let (client, old_cleanup) = held.into_parts();
         let cleanup = replacement.arm();
@@ -40,9 +40,9 @@ impl WriteGuard {
         replacement.apply(0, swap).await?;
         old_cleanup.disarm();
         let (node, node_loss) = replacement.watch().await?;
-        let held = Held::new(client, node, node_loss, cleanup, hold_options).with_token(token);
+        let held = HeldResource::new(client, node, node_loss, cleanup, hold_options).with_token(token);
         debug!(path = held.path(), %token, "downgraded");
-        Ok(RwGuard::new(held, params))
+        Ok(RwLockGuard::new(held, params))
     }
 }
 
@@ -50,7 +50,8 @@ impl ReadGuard {
     /// Tries to convert this read guard into a write guard, without waiting.
     ///
     /// Succeeds only if the lock has no other holders or waiters. The write guard has the same queue position and a new
-    /// [token](Held::token). Otherwise returns `Ok(Err(guard))` with the read guard, which has stayed valid throughout.
+    /// [token](HeldResource::token). Otherwise returns `Ok(Err(guard))` with the read guard, which has stayed valid
+    /// throughout.
     ///
     /// This method does not wait, because two readers that both wait to upgrade would deadlock. If it fails, release
     /// the lock and acquire it for writing. Other writers may go first.
@@ -77,7 +78,7 @@ impl ReadGuard {
         if !self.is_alone(&[self.path()]).await? {
             return Ok(Err(self));
         }
-        let replacement = self.replacement(Mode::Read, Mode::Write)?;
+        let replacement = self.replacement(RwLockMode::Read, RwLockMode::Write)?;
         let cleanup = replacement.arm();
         let claim = || {
             let multi = self.client().multi().check(self.path(), Version::Any);
@@ -89,12 +90,12 @@ impl ReadGuard {
             cleanup.finish().await?;
             return Ok(Err(self));
         }
-        let RwGuard { held, params, .. } = self;
+        let RwLockGuard { held, params, .. } = self;
         let (node, node_loss) = replacement.watch().await?;
-        let writer = Held::new(held.client().clone(), node, node_loss, cleanup, held.remaining_options());
+        let writer = HeldResource::new(held.client().clone(), node, node_loss, cleanup, held.remaining_options());
         held.release().await?;
         debug!(path = writer.path(), token = %writer.token(), "upgraded");
-        Ok(Ok(RwGuard::new(writer, params)))
+        Ok(Ok(RwLockGuard::new(writer, params)))
     }
 
     /// Returns `true` if the lock has no contenders other than the znodes in `own`.
@@ -104,21 +105,21 @@ impl ReadGuard {
             Err(error) if error.is_no_node() => return Err(Error::lost(self.path(), LossReason::NodeDeleted)),
             names => names?,
         };
-        let scheme = RwScheme { naming: self.params.naming, mode: Mode::Read };
+        let scheme = RwNamingScheme { naming: self.params.naming, mode: RwLockMode::Read };
         let queue = contenders(&scheme, directory, names)?;
         Ok(queue.iter().all(|(_, name)| own.iter().any(|own| path::name(own) == name)))
     }
 }
 
-impl<A> RwGuard<A> {
+impl<A> RwLockGuard<A> {
     /// Prepares the znode that replaces this guard's znode in mode `to`.
-    fn replacement(&self, from: Mode, to: Mode) -> Result<Replacement, Error> {
+    fn replacement(&self, from: RwLockMode, to: RwLockMode) -> Result<ReplacementNode, Error> {
         let (naming, path) = (self.params.naming, self.held.path());
         let Some(digits) = naming.digits(from, path::name(path)) else {
             return Err(Error::Malformed { path: path.to_owned(), detail: "expected a sequence number" });
         };
         let czxid = Zxid(self.held.token().number());
         let name = naming.prefix(to, random::guid()) + &number::replacement_digits(digits, czxid);
-        Ok(Replacement::new(self.held.client(), path::parent(path), &name, CreateMode::Ephemeral))
+        Ok(ReplacementNode::new(self.held.client(), path::parent(path), &name, CreateMode::Ephemeral))
     }
 }

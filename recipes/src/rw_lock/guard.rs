@@ -5,10 +5,10 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-use super::{Read, RwNaming, Write};
+use super::{ReadAccess, RwNaming, WriteAccess};
 use crate::common::error::Error;
-use crate::guard::fence::Fenced;
-use crate::guard::held::Held;
+use crate::guard::fence::FencedMulti;
+use crate::guard::held::HeldResource;
 
 /// A guard that holds an [`RwLock`](super::RwLock) for reading.
 ///
@@ -22,7 +22,7 @@ use crate::guard::held::Held;
 /// let writer = table.write().await?;
 /// # Ok(()) });
 /// ```
-pub type ReadGuard = RwGuard<Read>;
+pub type ReadGuard = RwLockGuard<ReadAccess>;
 
 /// A guard that holds an [`RwLock`](super::RwLock) for writing.
 ///
@@ -36,14 +36,14 @@ pub type ReadGuard = RwGuard<Read>;
 /// assert!(table.read().try_acquire().await?.is_some());
 /// # Ok(()) });
 /// ```
-pub type WriteGuard = RwGuard<Write>;
+pub type WriteGuard = RwLockGuard<WriteAccess>;
 
 /// A guard that holds an [`RwLock`](super::RwLock) with access `A`.
 ///
-/// Dropping the guard releases the lock in the background. Use [`RwGuard::release`] to wait for the result.
+/// Dropping the guard releases the lock in the background. Use [`RwLockGuard::release`] to wait for the result.
 ///
-/// The guard dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid),
-/// [`token`](Held::token) and [`run`](Held::run).
+/// The guard dereferences to [`HeldResource`], which provides [`lost`](HeldResource::lost),
+/// [`is_valid`](HeldResource::is_valid), [`token`](HeldResource::token) and [`run`](HeldResource::run).
 ///
 /// ```
 /// # use menagerie_core::{client::Version, wire::CreateMode};
@@ -57,8 +57,8 @@ pub type WriteGuard = RwGuard<Write>;
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
-pub struct RwGuard<A> {
-    pub(super) held: Held,
+pub struct RwLockGuard<A> {
+    pub(super) held: HeldResource,
     pub(super) params: RwNodeParams,
     access: PhantomData<A>,
 }
@@ -70,9 +70,9 @@ pub(super) struct RwNodeParams {
     pub(super) payload: Bytes,
 }
 
-impl<A> RwGuard<A> {
-    pub(super) fn new(held: Held, params: RwNodeParams) -> Self {
-        RwGuard { held, params, access: PhantomData }
+impl<A> RwLockGuard<A> {
+    pub(super) fn new(held: HeldResource, params: RwNodeParams) -> Self {
+        RwLockGuard { held, params, access: PhantomData }
     }
 
     /// Releases the lock, and waits until its znode is deleted.
@@ -88,15 +88,15 @@ impl<A> RwGuard<A> {
     }
 
     /// Starts a multi that is applied only if the lock is still held.
-    pub fn fenced(&self) -> Fenced {
+    pub fn fenced(&self) -> FencedMulti {
         self.held.fenced()
     }
 }
 
-impl<A> Deref for RwGuard<A> {
-    type Target = Held;
+impl<A> Deref for RwLockGuard<A> {
+    type Target = HeldResource;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &HeldResource {
         &self.held
     }
 }

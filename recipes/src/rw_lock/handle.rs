@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::{AcquireRw, Mode, Read, RwContender, Write};
+use super::{ReadAccess, RwContender, RwLockBuilder, RwLockMode, WriteAccess};
 use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::session::ambient::{self, on_client};
@@ -31,26 +31,26 @@ impl RwLock {
     /// Acquires the lock at `path` for reading. Contenders are created as children of that znode.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn read(path: impl Into<String>) -> AcquireRw<Read> {
+    pub fn read(path: impl Into<String>) -> RwLockBuilder<ReadAccess> {
         RwLock::at(path).read()
     }
 
     /// Acquires the lock at `path` for writing. Returns a builder, like [`RwLock::read`].
-    pub fn write(path: impl Into<String>) -> AcquireRw<Write> {
+    pub fn write(path: impl Into<String>) -> RwLockBuilder<WriteAccess> {
         RwLock::at(path).write()
     }
 
     /// Returns a reusable handle for the lock at `path`.
-    pub fn at(path: impl Into<String>) -> BoundRwLock {
-        BoundRwLock { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> RwLockHandle {
+        RwLockHandle { client: None, path: path.into() }
     }
 
-    /// Lists the holders and the waiters of the lock at `path`. See [`AcquireRw::contenders`].
+    /// Lists the holders and the waiters of the lock at `path`. See [`RwLockBuilder::contenders`].
     pub async fn contenders(path: impl Into<String>) -> Result<Vec<RwContender>, Error> {
         RwLock::at(path).contenders().await
     }
 
-    /// Asks all current holders to release the lock. See [`BoundRwLock::request_revoke`].
+    /// Asks all current holders to release the lock. See [`RwLockHandle::request_revoke`].
     pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Vec<RwContender>, Error> {
         RwLock::at(path).request_revoke(reason).await
     }
@@ -63,34 +63,34 @@ impl RwLock {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::RwLock;
-/// use menagerie_recipes::rw_lock::Mode;
+/// use menagerie_recipes::rw_lock::RwLockMode;
 /// let lock = RwLock::at("/table").on(&client);
 /// let reader = lock.read().payload("host-1").await?;
 /// let queue = lock.contenders().await?;
-/// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (Mode::Read, &b"host-1"[..]));
+/// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (RwLockMode::Read, &b"host-1"[..]));
 /// # drop(reader);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundRwLock {
+pub struct RwLockHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundRwLock {
+impl RwLockHandle {
     on_client!(client);
 
     /// Acquires the lock for reading. Returns a builder: set any options, then await it to get the guard.
-    pub fn read(&self) -> AcquireRw<Read> {
-        AcquireRw::new(self.client.clone(), self.path.clone())
+    pub fn read(&self) -> RwLockBuilder<ReadAccess> {
+        RwLockBuilder::new(self.client.clone(), self.path.clone())
     }
 
     /// Acquires the lock for writing. Returns a builder: set any options, then await it to get the guard.
-    pub fn write(&self) -> AcquireRw<Write> {
-        AcquireRw::new(self.client.clone(), self.path.clone())
+    pub fn write(&self) -> RwLockBuilder<WriteAccess> {
+        RwLockBuilder::new(self.client.clone(), self.path.clone())
     }
 
-    /// Lists the lock's holders and waiters in queue order. See [`AcquireRw::contenders`].
+    /// Lists the lock's holders and waiters in queue order. See [`RwLockBuilder::contenders`].
     pub async fn contenders(&self) -> Result<Vec<RwContender>, Error> {
         self.read().contenders().await
     }
@@ -98,9 +98,9 @@ impl BoundRwLock {
     /// Asks the current writer, or all current readers, to release the lock. Returns the holders that were asked, which
     /// is an empty list if the lock is free.
     ///
-    /// A holder receives the request through [`Held::revocation`](crate::Held::revocation), and may ignore it unless it
-    /// set [`AcquireRw::revoke_after`]. The request overwrites the holder's payload. It does not carry over an upgrade
-    /// or downgrade, which replaces the holder's znode.
+    /// A holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
+    /// ignore it unless it set [`RwLockBuilder::revoke_after`]. The request overwrites the holder's payload. It does
+    /// not carry over an upgrade or downgrade, which replaces the holder's znode.
     ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.
@@ -111,7 +111,7 @@ impl BoundRwLock {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         loop {
             let mut holders = self.contenders().await?;
-            let readers = holders.iter().take_while(|one| one.mode == Mode::Read).count();
+            let readers = holders.iter().take_while(|one| one.mode == RwLockMode::Read).count();
             holders.truncate(readers.max(1));
             if holders.is_empty() {
                 return Ok(holders);

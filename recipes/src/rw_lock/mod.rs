@@ -16,15 +16,15 @@
 //!
 //! * **Guarantee.** While a [`WriteGuard`] is valid, there is no other holder. While a [`ReadGuard`] is valid, there is
 //!   no writer. The lock is granted in FIFO order: a reader watches the nearest writer ahead of it, and a writer
-//!   watches its direct predecessor. A writer can [downgrade](RwGuard::downgrade) without losing its position, and a
-//!   reader can [try to upgrade](RwGuard::try_upgrade).
+//!   watches its direct predecessor. A writer can [downgrade](RwLockGuard::downgrade) without losing its position, and
+//!   a reader can [try to upgrade](RwLockGuard::try_upgrade).
 //! * **Failures.** The same as for [`Lock`](crate::Lock). The lock is released when the holder's session ends, and a
-//!   new session does not get it back. A disconnected holder is notified through [`Held::lost`](crate::Held::lost).
-//!   Lost replies are handled transparently: each znode's name contains a GUID, and upgrades and downgrades are multis
-//!   that are safe to retry.
-//! * **Fencing.** Use [`RwGuard::fenced`] for writes to znodes, and [`Held::token`](crate::Held::token) for external
-//!   resources. A writer's token is higher than the token of every earlier holder. A downgrade keeps the token, and an
-//!   upgrade gets a new one.
+//!   new session does not get it back. A disconnected holder is notified through
+//!   [`HeldResource::lost`](crate::HeldResource::lost). Lost replies are handled transparently: each znode's name
+//!   contains a GUID, and upgrades and downgrades are multis that are safe to retry.
+//! * **Fencing.** Use [`RwLockGuard::fenced`] for writes to znodes, and
+//!   [`HeldResource::token`](crate::HeldResource::token) for external resources. A writer's token is higher than the
+//!   token of every earlier holder. A downgrade keeps the token, and an upgrade gets a new one.
 //! * **Layout.** As in Apache Curator's `InterProcessReadWriteLock`, readers are `<path>/_c_<uuid>-__READ__<sequence>`
 //!   and writers are `<path>/_c_<uuid>-__WRIT__<sequence>`, both ephemeral sequential. An upgrade or downgrade creates
 //!   an ephemeral znode with the same sequence number. To share a lock with Kazoo's `ReadLock` and `WriteLock`, use
@@ -38,7 +38,7 @@ mod guard;
 mod handle;
 mod naming;
 
-pub use acquire::AcquireRw;
-pub use guard::{ReadGuard, RwGuard, WriteGuard};
-pub use handle::{BoundRwLock, RwLock};
-pub use naming::{Access, Mode, Read, RwContender, RwNaming, Write};
+pub use acquire::RwLockBuilder;
+pub use guard::{ReadGuard, RwLockGuard, WriteGuard};
+pub use handle::{RwLock, RwLockHandle};
+pub use naming::{ReadAccess, RwContender, RwLockAccess, RwLockMode, RwNaming, WriteAccess};

@@ -3,24 +3,24 @@
 use uuid::Uuid;
 
 use crate::common::number::SequenceNumber;
-use crate::reliable_write::parents::Parents;
-use crate::reliable_write::protected::{NameKind, NamingScheme, kind_of, sequence};
-use crate::wait_queue::contenders::Contender;
+use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of, sequence};
+use crate::wait_queue::contenders::ContenderInfo;
 
 /// The mode in which a contender holds or requests an [`RwLock`](super::RwLock).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::rw_lock::{Mode, RwLock};
+/// use menagerie_recipes::rw_lock::{RwLockMode, RwLock};
 /// let table = RwLock::at("/table").on(&client);
 /// let reader = table.read().await?;
 /// let ticket = table.write().enqueue().await?;
 /// let modes: Vec<_> = table.contenders().await?.iter().map(|entry| entry.mode).collect();
-/// assert_eq!(modes, [Mode::Read, Mode::Write]); // a holding reader and a waiting writer
+/// assert_eq!(modes, [RwLockMode::Read, RwLockMode::Write]); // a holding reader and a waiting writer
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
+pub enum RwLockMode {
     /// Shared access, together with other readers.
     Read,
     /// Exclusive access.
@@ -29,7 +29,7 @@ pub enum Mode {
 
 /// The marker type for read access.
 ///
-/// A [`ReadGuard`](super::ReadGuard) is an `RwGuard<Read>`.
+/// A [`ReadGuard`](super::ReadGuard) is an `RwLockGuard<ReadAccess>`.
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -37,9 +37,9 @@ pub enum Mode {
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{Read, RwGuard, RwLock};
+/// use menagerie_recipes::rw_lock::{ReadAccess, RwLockGuard, RwLock};
 /// /// Callable only with a read guard.
-/// async fn rows(table: &RwGuard<Read>) -> Result<Bytes, Error> {
+/// async fn rows(table: &RwLockGuard<ReadAccess>) -> Result<Bytes, Error> {
 ///     Ok(table.client().get_data("/rows").await?.0)
 /// }
 /// let table = RwLock::read("/table").on(&client).await?;
@@ -47,20 +47,20 @@ pub enum Mode {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum Read {}
+pub enum ReadAccess {}
 
 /// The marker type for write access.
 ///
-/// A [`WriteGuard`](super::WriteGuard) is an `RwGuard<Write>`.
+/// A [`WriteGuard`](super::WriteGuard) is an `RwLockGuard<WriteAccess>`.
 ///
 /// ```
 /// # use menagerie_core::{client::Version, wire::CreateMode};
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{RwGuard, RwLock, Write};
+/// use menagerie_recipes::rw_lock::{RwLockGuard, RwLock, WriteAccess};
 /// /// Callable only with a write guard.
-/// async fn clear(table: &RwGuard<Write>) -> Result<(), Error> {
+/// async fn clear(table: &RwLockGuard<WriteAccess>) -> Result<(), Error> {
 ///     table.fenced().set_data("/rows", "", Version::Any).commit().await?;
 ///     Ok(())
 /// }
@@ -69,39 +69,39 @@ pub enum Read {}
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum Write {}
+pub enum WriteAccess {}
 
-/// A sealed trait for the access marker types [`Read`] and [`Write`].
+/// A sealed trait for the access marker types [`ReadAccess`] and [`WriteAccess`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::rw_lock::{Access, RwGuard, RwLock};
-/// fn describe<A: Access>(guard: &RwGuard<A>) -> String {
+/// use menagerie_recipes::rw_lock::{RwLockAccess, RwLockGuard, RwLock};
+/// fn describe<A: RwLockAccess>(guard: &RwLockGuard<A>) -> String {
 ///     format!("{:?} with token {}", A::MODE, guard.token())
 /// }
 /// let guard = RwLock::read("/ledger").on(&client).await?;
 /// assert!(describe(&guard).starts_with("Read"));
 /// # Ok(()) });
 /// ```
-pub trait Access: sealed::Sealed + Send + Sync + 'static {
-    /// The `Mode` that this marker type stands for.
-    const MODE: Mode;
+pub trait RwLockAccess: sealed::Sealed + Send + Sync + 'static {
+    /// The `RwLockMode` that this marker type stands for.
+    const MODE: RwLockMode;
 }
 
-impl Access for Read {
-    const MODE: Mode = Mode::Read;
+impl RwLockAccess for ReadAccess {
+    const MODE: RwLockMode = RwLockMode::Read;
 }
 
-impl Access for Write {
-    const MODE: Mode = Mode::Write;
+impl RwLockAccess for WriteAccess {
+    const MODE: RwLockMode = RwLockMode::Write;
 }
 
 mod sealed {
     pub trait Sealed {}
 
-    impl Sealed for super::Read {}
+    impl Sealed for super::ReadAccess {}
 
-    impl Sealed for super::Write {}
+    impl Sealed for super::WriteAccess {}
 }
 
 /// The naming scheme for the znodes of an [`RwLock`](super::RwLock).
@@ -130,7 +130,7 @@ pub enum RwNaming {
 
 impl RwNaming {
     /// Returns a contender's znode name without the sequence number.
-    pub(super) fn prefix(self, mode: Mode, guid: Uuid) -> String {
+    pub(super) fn prefix(self, mode: RwLockMode, guid: Uuid) -> String {
         let (before, marker) = self.parts(mode);
         match self {
             RwNaming::Curator => format!("{before}{guid}{marker}"),
@@ -139,51 +139,51 @@ impl RwNaming {
     }
 
     /// Parses a contender's znode name into its mode and sequence number.
-    pub(super) fn parse(self, name: &str) -> Option<(Mode, SequenceNumber)> {
-        [Mode::Read, Mode::Write].into_iter().find_map(|mode| {
+    pub(super) fn parse(self, name: &str) -> Option<(RwLockMode, SequenceNumber)> {
+        [RwLockMode::Read, RwLockMode::Write].into_iter().find_map(|mode| {
             let (before, marker) = self.parts(mode);
             Some((mode, sequence(name, before, marker)?))
         })
     }
 
     /// Returns the sequence suffix of a contender's znode name, as text.
-    pub(super) fn digits(self, mode: Mode, name: &str) -> Option<&str> {
+    pub(super) fn digits(self, mode: RwLockMode, name: &str) -> Option<&str> {
         name.rsplit_once(self.parts(mode).1).map(|(_, digits)| digits)
     }
 
-    fn parts(self, mode: Mode) -> (&'static str, &'static str) {
+    fn parts(self, mode: RwLockMode) -> (&'static str, &'static str) {
         match (self, mode) {
-            (RwNaming::Curator, Mode::Read) => ("_c_", "-__READ__"),
-            (RwNaming::Curator, Mode::Write) => ("_c_", "-__WRIT__"),
-            (RwNaming::Kazoo, Mode::Read) => ("", "__rlock__"),
-            (RwNaming::Kazoo, Mode::Write) => ("", "__lock__"),
+            (RwNaming::Curator, RwLockMode::Read) => ("_c_", "-__READ__"),
+            (RwNaming::Curator, RwLockMode::Write) => ("_c_", "-__WRIT__"),
+            (RwNaming::Kazoo, RwLockMode::Read) => ("", "__rlock__"),
+            (RwNaming::Kazoo, RwLockMode::Write) => ("", "__lock__"),
         }
     }
 }
 
 /// The `NamingScheme` of one reader or writer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RwScheme {
+pub(super) struct RwNamingScheme {
     pub(super) naming: RwNaming,
-    pub(super) mode: Mode,
+    pub(super) mode: RwLockMode,
 }
 
-impl NamingScheme for RwScheme {
+impl NamingScheme for RwNamingScheme {
     fn prefix(&self, guid: Uuid) -> String {
         self.naming.prefix(self.mode, guid)
     }
 
-    fn classify(&self, name: &str) -> NameKind {
+    fn classify(&self, name: &str) -> ChildNameKind {
         kind_of(name, self.naming.parse(name).map(|(_, sequence)| sequence))
     }
 
     fn waits_for(&self, ahead: &str) -> bool {
         // Readers do not block other readers.
-        self.mode == Mode::Write || self.naming.parse(ahead).is_none_or(|(mode, _)| mode == Mode::Write)
+        self.mode == RwLockMode::Write || self.naming.parse(ahead).is_none_or(|(mode, _)| mode == RwLockMode::Write)
     }
 
-    fn parents(&self) -> Parents {
-        if self.naming == RwNaming::Kazoo { Parents::Persistent } else { Parents::default() }
+    fn parents(&self) -> ParentPolicy {
+        if self.naming == RwNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
     }
 }
 
@@ -191,11 +191,11 @@ impl NamingScheme for RwScheme {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::rw_lock::{Mode, RwLock};
+/// use menagerie_recipes::rw_lock::{RwLockMode, RwLock};
 /// let ledger = RwLock::at("/ledger").on(&client);
 /// let guard = ledger.write().payload("host-7").await?;
 /// let queue = ledger.contenders().await?;
-/// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (Mode::Write, &b"host-7"[..]));
+/// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (RwLockMode::Write, &b"host-7"[..]));
 /// # drop(guard);
 /// # Ok(()) });
 /// ```
@@ -203,9 +203,9 @@ impl NamingScheme for RwScheme {
 #[non_exhaustive]
 pub struct RwContender {
     /// The mode in which the contender holds or requests the lock.
-    pub mode: Mode,
+    pub mode: RwLockMode,
     /// The contender's znode, session and payload.
-    pub contender: Contender,
+    pub contender: ContenderInfo,
 }
 
 #[cfg(test)]
@@ -216,24 +216,31 @@ mod tests {
 
     #[test]
     fn names_match_curator_and_kazoo() {
-        assert_eq!(RwNaming::Curator.prefix(Mode::Read, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__");
-        assert_eq!(RwNaming::Curator.prefix(Mode::Write, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__");
-        assert_eq!(RwNaming::Kazoo.prefix(Mode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
-        assert_eq!(RwNaming::Kazoo.prefix(Mode::Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
+        assert_eq!(
+            RwNaming::Curator.prefix(RwLockMode::Read, GUID),
+            "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__"
+        );
+        assert_eq!(
+            RwNaming::Curator.prefix(RwLockMode::Write, GUID),
+            "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__"
+        );
+        assert_eq!(RwNaming::Kazoo.prefix(RwLockMode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
+        assert_eq!(RwNaming::Kazoo.prefix(RwLockMode::Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
     }
 
     #[test]
     fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
         for writer in [RwNaming::Curator, RwNaming::Kazoo] {
-            for mode in [Mode::Read, Mode::Write] {
+            for mode in [RwLockMode::Read, RwLockMode::Write] {
                 for (digits, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
                     let name = writer.prefix(mode, GUID) + digits;
                     assert_eq!(writer.parse(&name), Some((mode, number)));
                     assert_eq!(writer.digits(mode, &name), Some(digits));
                     for reader in [RwNaming::Curator, RwNaming::Kazoo] {
-                        let expected = if reader == writer { NameKind::Contender(number) } else { NameKind::Foreign };
+                        let expected =
+                            if reader == writer { ChildNameKind::Contender(number) } else { ChildNameKind::Foreign };
                         assert_eq!(
-                            RwScheme { naming: reader, mode }.classify(&name),
+                            RwNamingScheme { naming: reader, mode }.classify(&name),
                             expected,
                             "{reader:?} reads {name}"
                         );
@@ -242,7 +249,10 @@ mod tests {
             }
         }
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
-        assert_eq!(RwScheme { naming: RwNaming::Curator, mode: Mode::Read }.classify(lock), NameKind::Foreign);
+        assert_eq!(
+            RwNamingScheme { naming: RwNaming::Curator, mode: RwLockMode::Read }.classify(lock),
+            ChildNameKind::Foreign
+        );
     }
 
     #[test]
@@ -250,12 +260,12 @@ mod tests {
         let naming = RwNaming::Curator;
         let name = |mode| naming.prefix(mode, GUID) + "0000000000";
         for (mode, ahead, waits) in [
-            (Mode::Read, Mode::Read, false),
-            (Mode::Read, Mode::Write, true),
-            (Mode::Write, Mode::Read, true),
-            (Mode::Write, Mode::Write, true),
+            (RwLockMode::Read, RwLockMode::Read, false),
+            (RwLockMode::Read, RwLockMode::Write, true),
+            (RwLockMode::Write, RwLockMode::Read, true),
+            (RwLockMode::Write, RwLockMode::Write, true),
         ] {
-            assert_eq!(RwScheme { naming, mode }.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
+            assert_eq!(RwNamingScheme { naming, mode }.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
         }
     }
 }

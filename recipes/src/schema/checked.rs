@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CreateOptions, Created, Multi, MultiOutcome, Version};
+use menagerie_core::client::{Client, CreateOptions, CreatedNode, MultiBuilder, MultiOutcome, Version};
 use menagerie_core::wire::Stat;
 
 use super::Schema;
@@ -23,14 +23,14 @@ use crate::common::error::Error;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct CheckedClient {
+pub struct SchemaCheckedClient {
     client: Client,
     schema: Arc<Schema>,
 }
 
-impl CheckedClient {
+impl SchemaCheckedClient {
     pub(super) fn new(client: Client, schema: Arc<Schema>) -> Self {
-        CheckedClient { client, schema }
+        SchemaCheckedClient { client, schema }
     }
 
     /// Returns the underlying client, for all other operations. Its writes are not validated.
@@ -51,7 +51,7 @@ impl CheckedClient {
         path: &str,
         data: impl Into<Bytes>,
         options: impl Into<CreateOptions>,
-    ) -> Result<Created, Error> {
+    ) -> Result<CreatedNode, Error> {
         let (data, options) = (data.into(), options.into());
         self.schema.check_create(path, &data, options.kind())?;
         Ok(self.client.create(path, data, options).await?)
@@ -60,7 +60,7 @@ impl CheckedClient {
     /// Validates the write and then calls [`Client::set_data`].
     ///
     /// # Errors
-    /// Same as [`CheckedClient::create`].
+    /// Same as [`SchemaCheckedClient::create`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the write may or may not be applied.
@@ -78,7 +78,7 @@ impl CheckedClient {
     /// Validates the write and then calls [`Client::delete`].
     ///
     /// # Errors
-    /// Same as [`CheckedClient::create`].
+    /// Same as [`SchemaCheckedClient::create`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the write may or may not be applied.
@@ -88,18 +88,18 @@ impl CheckedClient {
     }
 
     /// Starts a transaction, like [`Client::multi`]. If any of its writes violates a rule, nothing is sent.
-    pub fn multi(&self) -> CheckedMulti {
-        CheckedMulti { multi: Ok(self.client.multi()), schema: Arc::clone(&self.schema) }
+    pub fn multi(&self) -> SchemaCheckedMulti {
+        SchemaCheckedMulti { multi: Ok(self.client.multi()), schema: Arc::clone(&self.schema) }
     }
 }
 
-/// A transaction whose writes are validated against a schema, created by [`CheckedClient::multi`].
+/// A transaction whose writes are validated against a schema, created by [`SchemaCheckedClient::multi`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{Allowed, Schema};
-/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(Allowed::MustNot))?;
+/// use menagerie_recipes::schema::{FlagRequirement, Schema};
+/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(FlagRequirement::MustNot))?;
 /// let checked = schema.on(&client);
 /// let multi = checked.multi()
 ///     .create("/jobs", "", CreateMode::Persistent)
@@ -111,37 +111,37 @@ impl CheckedClient {
 /// ```
 #[derive(Debug)]
 #[must_use = "nothing is sent until `commit` is awaited"]
-pub struct CheckedMulti {
+pub struct SchemaCheckedMulti {
     /// The multi built so far, or the first violation.
-    multi: Result<Multi, Error>,
+    multi: Result<MultiBuilder, Error>,
     schema: Arc<Schema>,
 }
 
-impl CheckedMulti {
-    /// Adds a version check, like [`Multi::check`].
+impl SchemaCheckedMulti {
+    /// Adds a version check, like [`MultiBuilder::check`].
     pub fn check(self, path: &str, version: impl Into<Version>) -> Self {
         self.add(|_| Ok(()), |multi| multi.check(path, version))
     }
 
-    /// Validates and adds a create, like [`Multi::create`].
+    /// Validates and adds a create, like [`MultiBuilder::create`].
     pub fn create(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
         let (data, options) = (data.into(), options.into());
         let check = |schema: &Schema| schema.check_create(path, &data, options.kind());
         self.add(check, |multi| multi.create(path, data.clone(), options.clone()))
     }
 
-    /// Validates and adds a data update, like [`Multi::set_data`].
+    /// Validates and adds a data update, like [`MultiBuilder::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
         let data = data.into();
         self.add(|schema| schema.check_set_data(path, &data), |multi| multi.set_data(path, data.clone(), version))
     }
 
-    /// Validates and adds a delete, like [`Multi::delete`].
+    /// Validates and adds a delete, like [`MultiBuilder::delete`].
     pub fn delete(self, path: &str, version: impl Into<Version>) -> Self {
         self.add(|schema| schema.check_delete(path), |multi| multi.delete(path, version))
     }
 
-    /// Sends the transaction, like [`Multi::commit`].
+    /// Sends the transaction, like [`MultiBuilder::commit`].
     ///
     /// # Errors
     /// - [`Error::Schema`] for the first write that violates a rule. Nothing is sent.
@@ -153,7 +153,11 @@ impl CheckedMulti {
         Ok(self.multi?.commit().await?)
     }
 
-    fn add(mut self, check: impl FnOnce(&Schema) -> Result<(), Error>, write: impl FnOnce(Multi) -> Multi) -> Self {
+    fn add(
+        mut self,
+        check: impl FnOnce(&Schema) -> Result<(), Error>,
+        write: impl FnOnce(MultiBuilder) -> MultiBuilder,
+    ) -> Self {
         self.multi = self.multi.and_then(|multi| check(&self.schema).map(|()| write(multi)));
         self
     }

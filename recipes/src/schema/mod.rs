@@ -1,11 +1,11 @@
 //! Client-side validation of writes against per-path rules.
 //!
 //! ```
-//! use menagerie_recipes::schema::{Allowed, Schema};
+//! use menagerie_recipes::schema::{FlagRequirement, Schema};
 //! # use menagerie_core::{client::Version, wire::CreateMode};
 //! # menagerie_recipes::testing::doc_example(async |client| {
 //! let schema = Schema::strict()
-//!     .rule("/limits", |rule| rule.ephemeral(Allowed::MustNot).deletable(false))?
+//!     .rule("/limits", |rule| rule.ephemeral(FlagRequirement::MustNot).deletable(false))?
 //!     .rule("/limits/*", |rule| rule.data(|data| match std::str::from_utf8(data).map(str::parse::<u32>) {
 //!         Ok(Ok(_)) => Ok(()),
 //!         _ => Err("a limit must be a number".to_owned()),
@@ -24,7 +24,7 @@
 //!
 //! # Guarantees
 //!
-//! A [`CheckedClient`] never sends a write that violates a rule, nor any part of a transaction that contains one.
+//! A [`SchemaCheckedClient`] never sends a write that violates a rule, nor any part of a transaction that contains one.
 //!
 //! Writes by other clients, and writes that bypass the wrapper, are not validated. A schema catches programming errors;
 //! use ACLs for access control.
@@ -53,8 +53,8 @@ use menagerie_core::wire::CreateMode;
 
 use crate::common::error::Error;
 
-pub use checked::{CheckedClient, CheckedMulti};
-pub use rule::{Allowed, Rule};
+pub use checked::{SchemaCheckedClient, SchemaCheckedMulti};
+pub use rule::{FlagRequirement, SchemaRule};
 
 /// The rule name that errors report when a strict schema has no rule for a path.
 const NO_RULE: &str = "all other paths";
@@ -66,17 +66,17 @@ const NO_RULE: &str = "all other paths";
 /// ```
 /// # use menagerie_core::wire::CreateMode;
 /// use bytes::Bytes;
-/// use menagerie_recipes::schema::{Allowed, Schema};
-/// let schema = Schema::strict().rule("/jobs/job-*", |rule| rule.sequential(Allowed::Must))?;
+/// use menagerie_recipes::schema::{FlagRequirement, Schema};
+/// let schema = Schema::strict().rule("/jobs/job-*", |rule| rule.sequential(FlagRequirement::Must))?;
 /// let check = |path, mode| schema.check_create(path, &Bytes::new(), mode);
-/// assert!(assert_response("/jobs/job-", CreateMode::PersistentSequential).is_ok());
-/// assert!(assert_response("/jobs/job-1", CreateMode::Persistent).is_err());
-/// assert!(assert_response("/job", CreateMode::Persistent).is_err(), "no rule matches this path");
+/// assert!(check("/jobs/job-", CreateMode::PersistentSequential).is_ok());
+/// assert!(check("/jobs/job-1", CreateMode::Persistent).is_err());
+/// assert!(check("/job", CreateMode::Persistent).is_err(), "no rule matches this path");
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct Schema {
-    rules: Vec<Rule>,
+    rules: Vec<SchemaRule>,
     is_strict: bool,
 }
 
@@ -99,14 +99,14 @@ impl Schema {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the pattern is malformed.
-    pub fn rule(mut self, pattern: &str, rule: impl FnOnce(Rule) -> Rule) -> Result<Self, Error> {
-        self.rules.push(rule(Rule::new(pattern)?));
+    pub fn rule(mut self, pattern: &str, rule: impl FnOnce(SchemaRule) -> SchemaRule) -> Result<Self, Error> {
+        self.rules.push(rule(SchemaRule::new(pattern)?));
         Ok(self)
     }
 
     /// Wraps `client` so that writes that violate this schema are rejected.
-    pub fn on(&self, client: &Client) -> CheckedClient {
-        CheckedClient::new(client.clone(), Arc::new(self.clone()))
+    pub fn on(&self, client: &Client) -> SchemaCheckedClient {
+        SchemaCheckedClient::new(client.clone(), Arc::new(self.clone()))
     }
 
     /// Checks whether the schema allows creating a znode with this path, data and mode.
@@ -130,10 +130,10 @@ impl Schema {
     /// # Errors
     /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_delete(&self, path: &str) -> Result<(), Error> {
-        self.check(path, Rule::check_delete)
+        self.check(path, SchemaRule::check_delete)
     }
 
-    fn check(&self, path: &str, check: impl FnOnce(&Rule) -> Result<(), String>) -> Result<(), Error> {
+    fn check(&self, path: &str, check: impl FnOnce(&SchemaRule) -> Result<(), String>) -> Result<(), Error> {
         let violation = |rule: &str, detail| Error::Schema { path: path.to_owned(), rule: rule.to_owned(), detail };
         match self.rules.iter().find(|rule| rule.matches(path)) {
             Some(rule) => check(rule).map_err(|problem| violation(rule.pattern(), problem)),

@@ -15,8 +15,9 @@ use crate::common::error::Error;
 /// ```
 /// # use bytes::Bytes;
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{Allowed, Schema};
-/// let schema = Schema::new().rule("/workers/*", |rule| rule.ephemeral(Allowed::Must).sequential(Allowed::MustNot))?;
+/// use menagerie_recipes::schema::{FlagRequirement, Schema};
+/// let schema = Schema::new()
+///     .rule("/workers/*", |rule| rule.ephemeral(FlagRequirement::Must).sequential(FlagRequirement::MustNot))?;
 /// let create = |mode| schema.check_create("/workers/host-7", &Bytes::new(), mode);
 /// assert!(create(CreateMode::Ephemeral).is_ok());
 /// assert!(create(CreateMode::Persistent).is_err(), "the znode must be ephemeral");
@@ -24,7 +25,7 @@ use crate::common::error::Error;
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Allowed {
+pub enum FlagRequirement {
     /// The property is required.
     Must,
     /// The property is optional.
@@ -37,8 +38,8 @@ pub enum Allowed {
 /// The constraints on writes to the paths that match one pattern. A new rule allows everything.
 ///
 /// ```
-/// use menagerie_recipes::{codec::Json, schema::{Rule, Schema}};
-/// fn number(rule: Rule) -> Rule {
+/// use menagerie_recipes::{codec::Json, schema::{SchemaRule, Schema}};
+/// fn number(rule: SchemaRule) -> SchemaRule {
 ///     rule.decodes::<u32>(Json).deletable(false)
 /// }
 /// let schema = Schema::new().rule("/limits/*", number)?.rule("/prices/*", number)?;
@@ -48,31 +49,31 @@ pub enum Allowed {
 /// ```
 #[derive(Clone)]
 #[must_use = "return the rule from the closure, or its settings are lost"]
-pub struct Rule {
+pub struct SchemaRule {
     pattern: PathPattern,
-    ephemeral: Allowed,
-    sequential: Allowed,
+    ephemeral: FlagRequirement,
+    sequential: FlagRequirement,
     is_deletable: bool,
-    validator: Option<Validator>,
+    validator: Option<DataValidator>,
 }
 
-type Validator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
+type DataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 
-impl Rule {
+impl SchemaRule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
         let pattern = PathPattern::parse(pattern)?;
-        let (ephemeral, sequential) = (Allowed::May, Allowed::May);
-        Ok(Rule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
+        let (ephemeral, sequential) = (FlagRequirement::May, FlagRequirement::May);
+        Ok(SchemaRule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }
 
     /// Sets whether new znodes must, may or must not be ephemeral.
-    pub fn ephemeral(mut self, allowed: Allowed) -> Self {
+    pub fn ephemeral(mut self, allowed: FlagRequirement) -> Self {
         self.ephemeral = allowed;
         self
     }
 
     /// Sets whether new znodes must, may or must not be sequential.
-    pub fn sequential(mut self, allowed: Allowed) -> Self {
+    pub fn sequential(mut self, allowed: FlagRequirement) -> Self {
         self.sequential = allowed;
         self
     }
@@ -126,18 +127,18 @@ impl Rule {
     }
 }
 
-impl Allowed {
+impl FlagRequirement {
     fn check(self, has_property: bool, property: &str) -> Result<(), String> {
         match self {
-            Allowed::Must if !has_property => Err(format!("it must be {property}")),
-            Allowed::MustNot if has_property => Err(format!("it must not be {property}")),
+            FlagRequirement::Must if !has_property => Err(format!("it must be {property}")),
+            FlagRequirement::MustNot if has_property => Err(format!("it must not be {property}")),
             _ => Ok(()),
         }
     }
 }
 
-impl fmt::Debug for Rule {
+impl fmt::Debug for SchemaRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rule").field("pattern", &self.pattern()).finish_non_exhaustive()
+        f.debug_struct("SchemaRule").field("pattern", &self.pattern()).finish_non_exhaustive()
     }
 }

@@ -8,12 +8,12 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::grant::{LEASES, LOCKS, PermitGrant, PermitRequest};
-use super::{Permit, Permits, permits};
+use super::grant::{LEASES, LOCKS, PermitGrantAttempt, PermitRequest};
+use super::{SemaphoreLimit, SemaphorePermit, permits};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
 use crate::guard::held::with;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::queue::QueueEntry;
 use crate::wait_queue::ticket::Ticket;
@@ -23,27 +23,27 @@ use crate::wait_queue::ticket::Ticket;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::semaphore::{Permits, Semaphore};
-/// let pool = Semaphore::at("/pool", Permits::Fixed(4)).on(&client);
+/// use menagerie_recipes::semaphore::{SemaphoreLimit, Semaphore};
+/// let pool = Semaphore::at("/pool", SemaphoreLimit::Fixed(4)).on(&client);
 /// let four = pool.acquire_many(4).timeout(Duration::from_secs(60)).payload("host-1").await?;
 /// assert_eq!(four.count(), 4);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no permit is acquired until this is awaited"]
-pub struct AcquirePermit {
+pub struct PermitBuilder {
     options: AcquireOptions,
-    permits: Permits,
+    permits: SemaphoreLimit,
     count: u32,
 }
 
-impl AcquirePermit {
-    with!(Permit, Permit::release);
+impl PermitBuilder {
+    with!(SemaphorePermit, SemaphorePermit::release);
 
     options!();
 
-    pub(super) fn new(client: Option<Client>, path: String, permits: Permits, count: u32) -> Self {
-        AcquirePermit { options: AcquireOptions::new(client, path, "semaphore"), permits, count }
+    pub(super) fn new(client: Option<Client>, path: String, permits: SemaphoreLimit, count: u32) -> Self {
+        PermitBuilder { options: AcquireOptions::new(client, path, "semaphore"), permits, count }
     }
 
     /// Acquires the permits if enough are free and there are no waiters. Otherwise returns `None` and leaves no znode
@@ -53,7 +53,7 @@ impl AcquirePermit {
     ///
     /// # Errors
     /// The same as when the builder is awaited directly.
-    pub async fn try_acquire(self) -> Result<Option<Permit>, Error> {
+    pub async fn try_acquire(self) -> Result<Option<SemaphorePermit>, Error> {
         self.validate()?;
         self.options.wait_timeout().apply(self.try_now()).await
     }
@@ -64,8 +64,8 @@ impl AcquirePermit {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::semaphore::{Permits, Semaphore};
-    /// let pool = Semaphore::at("/pool", Permits::Fixed(1)).on(&client);
+    /// use menagerie_recipes::semaphore::{SemaphoreLimit, Semaphore};
+    /// let pool = Semaphore::at("/pool", SemaphoreLimit::Fixed(1)).on(&client);
     /// let permit = pool.acquire().await?;
     /// let (first, second) = (pool.acquire().enqueue().await?, pool.acquire().enqueue().await?);
     /// assert_eq!((first.position().await?, second.position().await?), (0, 1));
@@ -77,22 +77,22 @@ impl AcquirePermit {
     ///
     /// # Errors
     /// The same as when the builder is awaited directly.
-    pub async fn enqueue(self) -> Result<Ticket<Permit>, Error> {
+    pub async fn enqueue(self) -> Result<Ticket<SemaphorePermit>, Error> {
         self.validate()?;
         let entry = self.options.wait_timeout().apply(self.join_queue()).await?;
         let request = self.request();
         Ok(Ticket::with_acquire_fn(entry, |entry| request.wait(entry)))
     }
 
-    async fn try_now(&self) -> Result<Option<Permit>, Error> {
+    async fn try_now(&self) -> Result<Option<SemaphorePermit>, Error> {
         let entry = self.join_queue().await?;
         if entry.position().await? > 0 || !self.request().is_available(entry.client()).await? {
             return entry.leave().await.map(|()| None);
         }
-        PermitGrant::new(entry, self.request()).take().await.map(Some)
+        PermitGrantAttempt::new(entry, self.request()).take().await.map(Some)
     }
 
-    async fn wait(&self) -> Result<Permit, Error> {
+    async fn wait(&self) -> Result<SemaphorePermit, Error> {
         loop {
             match self.wait_once().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
@@ -102,15 +102,15 @@ impl AcquirePermit {
         }
     }
 
-    async fn wait_once(&self) -> Result<Permit, Error> {
+    async fn wait_once(&self) -> Result<SemaphorePermit, Error> {
         let entry = self.join_queue().await?;
         self.request().wait(entry).await
     }
 
     async fn join_queue(&self) -> Result<QueueEntry, Error> {
         let locks = AcquireOptions { path: path::join(&self.options.path, LOCKS), ..self.options.clone() };
-        let entry = locks.enqueue(Naming::Curator).await?;
-        let Permits::Fixed(permits) = self.permits else { return Ok(entry) };
+        let entry = locks.enqueue(LockNaming::Curator).await?;
+        let SemaphoreLimit::Fixed(permits) = self.permits else { return Ok(entry) };
         // Check the limit only after joining the queue: the entry keeps the semaphore's container znode, which stores
         // the limit, from being deleted.
         match permits::ensure_fixed_limit(entry.client(), &self.options.path, permits).await {
@@ -138,23 +138,23 @@ impl AcquirePermit {
             return Err(Error::Invalid(format!("{path}: cannot acquire zero permits")));
         }
         match &self.permits {
-            Permits::Fixed(permits) if self.count > *permits => {
+            SemaphoreLimit::Fixed(permits) if self.count > *permits => {
                 Err(Error::Invalid(format!("{path}: cannot acquire {} permits; the limit is {permits}", self.count)))
             }
-            Permits::Shared(count) => check_path(count),
-            Permits::Fixed(_) => Ok(()),
+            SemaphoreLimit::Shared(limit_path) => check_path(limit_path),
+            SemaphoreLimit::Fixed(_) => Ok(()),
         }
     }
 }
 
-impl IntoFuture for AcquirePermit {
-    type Output = Result<Permit, Error>;
+impl IntoFuture for PermitBuilder {
+    type Output = Result<SemaphorePermit, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Joins the wait queue and waits for the permits.
     ///
-    /// If the limit is [shared](Permits::Shared), a request for more permits than the current limit waits until the
-    /// limit is raised.
+    /// If the limit is [shared](SemaphoreLimit::Shared), a request for more permits than the current limit waits until
+    /// the limit is raised.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the limit is fixed and the request exceeds it, or if other clients use a different fixed

@@ -9,35 +9,35 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{Instrument, debug, debug_span};
 use uuid::Uuid;
 
-use super::Permit;
-use super::permits::{self, Permits};
+use super::SemaphorePermit;
+use super::permits::{self, SemaphoreLimit};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{self, children_or_empty, until_answered};
 use crate::guard::held::HoldOptions;
 use crate::guard::monitor::read_and_watch_node;
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::parents::{self, Parents};
-use crate::reliable_write::protected::{NameKind, NamingScheme, kind_of, sequence};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of, sequence};
 use crate::wait_queue::queue::{QueueEntry, contenders};
 
 /// The parameters of one request for permits.
 pub(super) struct PermitRequest {
     pub(super) leases: String,
-    pub(super) permits: Permits,
+    pub(super) permits: SemaphoreLimit,
     pub(super) count: usize,
     pub(super) payload: Bytes,
-    pub(super) parents: Parents,
+    pub(super) parents: ParentPolicy,
     pub(super) hold_options: HoldOptions,
 }
 
 impl PermitRequest {
     /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
-    pub(super) async fn wait(self, mut entry: QueueEntry) -> Result<Permit, Error> {
+    pub(super) async fn wait(self, mut entry: QueueEntry) -> Result<SemaphorePermit, Error> {
         entry.wait_turn().await?;
         let span = debug_span!("semaphore.wait", path = entry.path());
         let watch = self.wait_until_available(&mut entry).instrument(span).await?;
-        let permit = PermitGrant::new(entry, self).take().await;
+        let permit = PermitGrantAttempt::new(entry, self).take().await;
         // Drop the watch only now. Creating the leases has fired it, which saves a `removeWatches` request.
         drop(watch);
         permit
@@ -56,7 +56,7 @@ impl PermitRequest {
         let client = entry.client().clone();
         loop {
             let limit = permits::read(&client, &self.permits).await?;
-            let (names, changed) = self.outstanding(&client).await?;
+            let (names, changed) = self.list_leases(&client).await?;
             if self.fits(names, limit.permits)? {
                 return Ok(changed);
             }
@@ -81,7 +81,7 @@ impl PermitRequest {
     }
 
     /// Lists the lease znodes, and sets a child watch on their parent.
-    async fn outstanding(&self, client: &Client) -> Result<(Vec<String>, OneshotWatch), Error> {
+    async fn list_leases(&self, client: &Client) -> Result<(Vec<String>, OneshotWatch), Error> {
         loop {
             match until_answered(|| client.get_children_and_watch(&self.leases)).await {
                 Ok((names, _, watch)) => return Ok((names, watch)),
@@ -98,31 +98,31 @@ impl PermitRequest {
 }
 
 /// An attempt to take the permits of one request.
-pub(super) struct PermitGrant {
+pub(super) struct PermitGrantAttempt {
     client: Client,
     entry: QueueEntry,
     request: PermitRequest,
     /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
-    leases: Vec<(String, Cleanup)>,
+    leases: Vec<(String, CleanupGuard)>,
 }
 
-impl PermitGrant {
+impl PermitGrantAttempt {
     pub(super) fn new(entry: QueueEntry, request: PermitRequest) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
             let prefix = LeaseNaming.prefix(random::guid());
             let target = CleanupTarget::Prefixed { directory: request.leases.clone(), prefix: prefix.clone() };
-            (prefix, Cleanup::arm(&client, target))
+            (prefix, CleanupGuard::arm(&client, target))
         };
         let leases = (0..request.count).map(lease).collect();
-        PermitGrant { client, entry, request, leases }
+        PermitGrantAttempt { client, entry, request, leases }
     }
 
     /// Creates the leases and deletes the queue entry in one multi, so that a contender that has lost its entry gets no
     /// permits.
-    pub(super) async fn take(self) -> Result<Permit, Error> {
+    pub(super) async fn take(self) -> Result<SemaphorePermit, Error> {
         let paths = self.apply().await?;
-        let PermitGrant { client, entry, request, leases } = self;
+        let PermitGrantAttempt { client, entry, request, leases } = self;
         entry.forget();
         let mut cleanups: Vec<_> = leases.into_iter().map(|(_, cleanup)| cleanup).collect();
         let mut nodes = Vec::with_capacity(paths.len());
@@ -134,7 +134,7 @@ impl PermitGrant {
             node_losses.push(node_loss);
         }
         debug!(path = request.leases, count = request.count, "permits acquired");
-        let permit = Permit::new(client, nodes, node_losses, cleanups, request.hold_options);
+        let permit = SemaphorePermit::new(client, nodes, node_losses, cleanups, request.hold_options);
         permit.ok_or_else(|| Error::lost(request.leases, LossReason::NodeDeleted))
     }
 
@@ -204,7 +204,7 @@ impl NamingScheme for LeaseNaming {
         format!("_c_{guid}-lease-")
     }
 
-    fn classify(&self, name: &str) -> NameKind {
+    fn classify(&self, name: &str) -> ChildNameKind {
         kind_of(name, sequence(name, "_c_", "-lease-"))
     }
 

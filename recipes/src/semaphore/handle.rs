@@ -4,14 +4,14 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
 use super::grant::{LEASES, LOCKS, LeaseNaming};
-use super::permits::{self, Permits};
-use super::{AcquirePermit, Permit};
+use super::permits::{self, SemaphoreLimit};
+use super::{PermitBuilder, SemaphorePermit};
 use crate::common::error::Error;
 use crate::common::paths::check_path;
 use crate::guard::revocation_request::RevocationFormat;
-use crate::reliable_write::protected::Naming;
+use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
-use crate::wait_queue::contenders::{Contender, Contenders, list, watch_contenders};
+use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation;
 
 /// A fair, distributed counting semaphore. See [the module](crate::semaphore) for its guarantees.
@@ -20,8 +20,8 @@ use crate::wait_queue::revocation;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::semaphore::{Permits, Semaphore};
-/// let pool = Semaphore::at("/pool", Permits::Shared("/pool-size".into())).on(&client);
+/// use menagerie_recipes::semaphore::{SemaphoreLimit, Semaphore};
+/// let pool = Semaphore::at("/pool", SemaphoreLimit::Shared("/pool-size".into())).on(&client);
 /// pool.resize(2).await?;
 /// let both = pool.acquire_many(2).payload("host-1").await?;
 /// assert_eq!(pool.holders().await?[0].payload, "host-1");
@@ -34,47 +34,47 @@ use crate::wait_queue::revocation;
 pub struct Semaphore {
     client: Option<Client>,
     path: String,
-    permits: Permits,
+    permits: SemaphoreLimit,
 }
 
 impl Semaphore {
     /// Returns a reusable handle for the semaphore at `path`. Creating a handle does not acquire a permit.
-    pub fn at(path: impl Into<String>, permits: Permits) -> Self {
+    pub fn at(path: impl Into<String>, permits: SemaphoreLimit) -> Self {
         Semaphore { client: None, path: path.into(), permits }
     }
 
     on_client!(client);
 
     /// Acquires one permit. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire(&self) -> AcquirePermit {
+    pub fn acquire(&self) -> PermitBuilder {
         self.acquire_many(1)
     }
 
     /// Acquires `count` permits atomically. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire_many(&self, count: u32) -> AcquirePermit {
-        AcquirePermit::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
+    pub fn acquire_many(&self, count: u32) -> PermitBuilder {
+        PermitBuilder::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
     }
 
-    /// Acquires one permit if one is free and there are no waiters. See [`AcquirePermit::try_acquire`].
-    pub async fn try_acquire(&self) -> Result<Option<Permit>, Error> {
+    /// Acquires one permit if one is free and there are no waiters. See [`PermitBuilder::try_acquire`].
+    pub async fn try_acquire(&self) -> Result<Option<SemaphorePermit>, Error> {
         self.acquire().try_acquire().await
     }
 
     /// Lists the current holders, with one entry per permit, oldest first.
-    pub async fn holders(&self) -> Result<Vec<Contender>, Error> {
+    pub async fn holders(&self) -> Result<Vec<ContenderInfo>, Error> {
         list(&self.client().await?, &path::join(&self.path, LEASES), &LeaseNaming).await
     }
 
     /// Asks one of the [holders](Semaphore::holders) to release its permit, and any others that it acquired in the same
     /// call. Returns `false` if that permit was already released.
     ///
-    /// The holder receives the request through [`Held::revocation`](crate::Held::revocation), and may ignore it unless
-    /// it set [`AcquirePermit::revoke_after`]. The request does not overwrite the holder's payload.
+    /// The holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
+    /// ignore it unless it set [`PermitBuilder::revoke_after`]. The request does not overwrite the holder's payload.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::semaphore::{Permits, Semaphore};
-    /// let pool = Semaphore::at("/pool", Permits::Fixed(2)).on(&client);
+    /// use menagerie_recipes::semaphore::{SemaphoreLimit, Semaphore};
+    /// let pool = Semaphore::at("/pool", SemaphoreLimit::Fixed(2)).on(&client);
     /// let permit = pool.acquire().payload("host-1").await?;
     /// for holder in pool.holders().await? {
     ///     assert!(pool.request_revoke(&holder, "maintenance").await?);
@@ -83,39 +83,39 @@ impl Semaphore {
     /// permit.release().await?;
     /// # Ok(()) });
     /// ```
-    pub async fn request_revoke(&self, holder: &Contender, reason: &str) -> Result<bool, Error> {
+    pub async fn request_revoke(&self, holder: &ContenderInfo, reason: &str) -> Result<bool, Error> {
         revocation::request(&self.client().await?, holder, RevocationFormat::Append, reason).await
     }
 
     /// Lists the contenders that are waiting for permits, in queue order.
-    pub async fn waiters(&self) -> Result<Vec<Contender>, Error> {
-        list(&self.client().await?, &path::join(&self.path, LOCKS), &Naming::Curator).await
+    pub async fn waiters(&self) -> Result<Vec<ContenderInfo>, Error> {
+        list(&self.client().await?, &path::join(&self.path, LOCKS), &LockNaming::Curator).await
     }
 
     /// Returns a stream that yields the list from [`Semaphore::holders`] now and after each change.
-    pub async fn watch_holders(&self) -> Result<Contenders, Error> {
+    pub async fn watch_holders(&self) -> Result<ContenderStream, Error> {
         Ok(watch_contenders(self.client().await?, path::join(&self.path, LEASES), LeaseNaming))
     }
 
     /// Returns a stream that yields the list from [`Semaphore::waiters`] now and after each change.
-    pub async fn watch_waiters(&self) -> Result<Contenders, Error> {
-        Ok(watch_contenders(self.client().await?, path::join(&self.path, LOCKS), Naming::Curator))
+    pub async fn watch_waiters(&self) -> Result<ContenderStream, Error> {
+        Ok(watch_contenders(self.client().await?, path::join(&self.path, LOCKS), LockNaming::Curator))
     }
 
     /// Sets the shared limit for all clients, creating its znode if necessary. Permits that are already held stay
     /// valid.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the limit is [fixed](Permits::Fixed), or if `permits` exceeds `i32::MAX`.
+    /// [`Error::Invalid`] if the limit is [fixed](SemaphoreLimit::Fixed), or if `permits` exceeds `i32::MAX`.
     ///
     /// # Cancel safety
     /// If the future is dropped, the limit may or may not have been changed.
     pub async fn resize(&self, permits: u32) -> Result<(), Error> {
         match &self.permits {
-            Permits::Fixed(_) => Err(Error::Invalid(format!("{}: cannot resize a fixed limit", self.path))),
-            Permits::Shared(count) => {
-                check_path(count)?;
-                permits::write(&self.client().await?, count, permits).await
+            SemaphoreLimit::Fixed(_) => Err(Error::Invalid(format!("{}: cannot resize a fixed limit", self.path))),
+            SemaphoreLimit::Shared(limit_path) => {
+                check_path(limit_path)?;
+                permits::write(&self.client().await?, limit_path, permits).await
             }
         }
     }

@@ -1,9 +1,9 @@
 //! A distributed counting semaphore, [`Semaphore`], that limits the number of concurrent holders.
 //!
 //! ```
-//! use menagerie_recipes::semaphore::{Permits, Semaphore};
+//! use menagerie_recipes::semaphore::{SemaphoreLimit, Semaphore};
 //! # menagerie_recipes::testing::doc_example(async |_| {
-//! let licences = Semaphore::at("/licences", Permits::Fixed(3));
+//! let licences = Semaphore::at("/licences", SemaphoreLimit::Fixed(3));
 //! let one = licences.acquire().await?;
 //! let two = licences.acquire_many(2).await?;
 //! assert!(licences.try_acquire().await?.is_none());
@@ -17,11 +17,13 @@
 //!   one process. [Multiple permits](Semaphore::acquire_many) are granted atomically, so two large requests cannot
 //!   deadlock with partial grants.
 //! * **Failures.** Permits are released when their holder's session ends, and a new session does not get them back. A
-//!   disconnected holder is notified through [`Held::lost`](crate::Held::lost). Lost replies are handled transparently,
-//!   because each permit's znode has a GUID in its name. If a [shared limit](Permits::Shared) is lowered, held permits
-//!   stay valid, and new ones are granted once enough have been released.
-//! * **Fencing.** Use [`Permit::fenced`] for writes to znodes. A permit's [token](crate::Held::token) identifies it,
-//!   but cannot be used for fencing: a resource that accepts only the highest token would reject other valid holders.
+//!   disconnected holder is notified through [`HeldResource::lost`](crate::HeldResource::lost). Lost replies are
+//!   handled transparently, because each permit's znode has a GUID in its name. If a [shared
+//!   limit](SemaphoreLimit::Shared) is lowered, held permits stay valid, and new ones are granted once enough have been
+//!   released.
+//! * **Fencing.** Use [`SemaphorePermit::fenced`] for writes to znodes. A permit's [token](crate::HeldResource::token)
+//!   identifies it, but cannot be used for fencing: a resource that accepts only the highest token would reject other
+//!   valid holders.
 //! * **Layout.** As in Apache Curator's `InterProcessSemaphoreV2`, waiters are `<path>/locks/_c_<uuid>-lock-<sequence>`
 //!   and held permits are `<path>/leases/_c_<uuid>-lease-<sequence>`, all ephemeral sequential. A fixed limit is stored
 //!   in the data of `<path>`, in decimal. A shared limit is stored as 4 big-endian bytes, as in Curator's
@@ -35,7 +37,7 @@ mod handle;
 mod permit;
 mod permits;
 
-pub use acquire::AcquirePermit;
+pub use acquire::PermitBuilder;
 pub use handle::Semaphore;
-pub use permit::Permit;
-pub use permits::Permits;
+pub use permit::SemaphorePermit;
+pub use permits::SemaphoreLimit;

@@ -5,25 +5,25 @@ use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{self, until_answered};
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 
 /// The total number of permits of a [`Semaphore`](super::Semaphore). All users of a semaphore must configure the same
 /// value.
 ///
 /// ```
-/// use menagerie_recipes::semaphore::Permits;
-/// let fixed = Permits::Fixed(3);
-/// let shared = Permits::Shared("/licences/count".into());
+/// use menagerie_recipes::semaphore::SemaphoreLimit;
+/// let fixed = SemaphoreLimit::Fixed(3);
+/// let shared = SemaphoreLimit::Shared("/licences/count".into());
 /// # assert_ne!(fixed, shared);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Permits {
+pub enum SemaphoreLimit {
     /// A fixed limit.
     ///
     /// The first client stores it in the semaphore's znode, and clients with a different limit are rejected. The server
-    /// deletes that znode when there are no holders or waiters, unless it is [persistent](crate::Parents). A different
-    /// limit can be used after that.
+    /// deletes that znode when there are no holders or waiters, unless it is [persistent](crate::ParentPolicy). A
+    /// different limit can be used after that.
     Fixed(u32),
     /// A limit that is read from the znode at this path, and can change at run time.
     ///
@@ -33,9 +33,9 @@ pub enum Permits {
 }
 
 /// The current limit, and a watch that fires when it changes.
-pub(super) struct PermitLimit {
+pub(super) struct WatchedPermitLimit {
     pub(super) permits: usize,
-    /// `None` for a fixed limit.
+    /// The watch on the znode of a shared limit, or `None` for a fixed limit.
     pub(super) watch: Option<OneshotWatch>,
 }
 
@@ -43,16 +43,16 @@ pub(super) struct PermitLimit {
 ///
 /// # Errors
 /// `NONODE` if the znode of a shared limit is missing, and [`Error::Malformed`] if its data is not 4 bytes long.
-pub(super) async fn read(client: &Client, permits: &Permits) -> Result<PermitLimit, Error> {
-    let count = match permits {
-        Permits::Fixed(permits) => return Ok(PermitLimit { permits: *permits as usize, watch: None }),
-        Permits::Shared(count) => count,
+pub(super) async fn read(client: &Client, permits: &SemaphoreLimit) -> Result<WatchedPermitLimit, Error> {
+    let limit_path = match permits {
+        SemaphoreLimit::Fixed(permits) => return Ok(WatchedPermitLimit { permits: *permits as usize, watch: None }),
+        SemaphoreLimit::Shared(limit_path) => limit_path,
     };
-    let (data, _, watch) = until_answered(|| client.get_data_and_watch(count)).await?;
+    let (data, _, watch) = until_answered(|| client.get_data_and_watch(limit_path)).await?;
     let bytes = <[u8; 4]>::try_from(&data[..])
-        .map_err(|_| Error::Malformed { path: count.clone(), detail: "expected a 4-byte integer" })?;
+        .map_err(|_| Error::Malformed { path: limit_path.clone(), detail: "expected a 4-byte integer" })?;
     let permits = usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0);
-    Ok(PermitLimit { permits, watch: Some(watch) })
+    Ok(WatchedPermitLimit { permits, watch: Some(watch) })
 }
 
 /// Stores the fixed limit in the semaphore's znode, or checks that the stored limit is the same. The znode must exist.
@@ -88,13 +88,13 @@ pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32
 }
 
 /// Sets a shared limit. Creates its znode, and any missing parents as containers, if necessary.
-pub(super) async fn write(client: &Client, count: &str, permits: u32) -> Result<(), Error> {
-    let number =
-        i32::try_from(permits).map_err(|_| Error::Invalid(format!("{count}: limit {permits} exceeds i32::MAX")))?;
+pub(super) async fn write(client: &Client, limit_path: &str, permits: u32) -> Result<(), Error> {
+    let number = i32::try_from(permits)
+        .map_err(|_| Error::Invalid(format!("{limit_path}: limit {permits} exceeds i32::MAX")))?;
     let data = number.to_be_bytes().to_vec();
     // Both requests are safe to retry. With concurrent writers, the last write wins.
     loop {
-        match client.set_data(count, data.clone(), Version::Any).await {
+        match client.set_data(limit_path, data.clone(), Version::Any).await {
             Ok(_) => return Ok(()),
             Err(error) if error.is_no_node() => {}
             Err(error) if error.is_retryable() => {
@@ -103,10 +103,12 @@ pub(super) async fn write(client: &Client, count: &str, permits: u32) -> Result<
             }
             Err(error) => return Err(error.into()),
         }
-        match client.create(count, data.clone(), CreateMode::Persistent).await {
+        match client.create(limit_path, data.clone(), CreateMode::Persistent).await {
             Ok(_) => return Ok(()),
             Err(error) if error.is_node_exists() => {}
-            Err(error) => parents::prepare_create_retry(client, path::parent(count), Parents::Container, error).await?,
+            Err(error) => {
+                parents::prepare_create_retry(client, path::parent(limit_path), ParentPolicy::Container, error).await?;
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Replaces an expired session with a new one.
 //!
-//! Recipes that maintain state continue in the new session. Recipes that grant exclusive access never do. All recipes
-//! that used the same session share its replacement, so an expiry creates only one new session.
+//! Long-running recipes, such as caches and group members, continue in the new session. Guards never carry over: a lock
+//! or a leadership must be acquired again. All recipes that used the same session share its replacement, so an expiry
+//! creates only one new session.
 
 use std::sync::Arc;
 

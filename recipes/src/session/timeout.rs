@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, WaitLabel};
+use menagerie_core::client::{Client, WaitLabelGuard};
 
 use crate::common::error::Error;
 use crate::session::ambient;
 
 /// An optional timeout for a whole acquisition, and the recipe and path to name in diagnostics.
 pub(crate) struct WaitTimeout {
-    /// `None` if the ambient client is used and does not exist yet.
+    /// The client that the wait uses, for diagnostics. `None` if that is the ambient client and it does not exist yet.
     client: Option<Client>,
     recipe: &'static str,
     path: String,
@@ -38,6 +38,6 @@ impl WaitTimeout {
 }
 
 /// Registers a label such as `lock /jobs`, which the client includes in its warnings while no server is reachable.
-pub(crate) fn wait_label(client: &Client, recipe: &str, path: &str) -> WaitLabel {
+pub(crate) fn wait_label(client: &Client, recipe: &str, path: &str) -> WaitLabelGuard {
     client.label_wait(format!("{recipe} {}", client.complete_path(path)))
 }

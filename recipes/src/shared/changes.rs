@@ -12,8 +12,8 @@ use menagerie_core::wire::Zxid;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
-use super::versioned::{Versioned, decode};
-use crate::common::codec::AnyCodec;
+use super::versioned::{VersionedValue, decode};
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry;
 use crate::session::renewal::ensure_session;
@@ -24,26 +24,27 @@ use crate::session::renewal::ensure_session;
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
 /// use menagerie_core::client::Version;
-/// use menagerie_recipes::{Shared, shared::Change};
-/// let mut changes = Shared::open_as(menagerie_recipes::codec::Text, "/v", String::new()).on(&client).await?.changes();
-/// assert!(matches!(changes.next().await, Some(Ok(Change::Set(_)))));
+/// use menagerie_recipes::{SharedValue, shared::ValueChange};
+/// let mut changes =
+///     SharedValue::open_as(menagerie_recipes::codec::Text, "/v", String::new()).on(&client).await?.changes();
+/// assert!(matches!(changes.next().await, Some(Ok(ValueChange::Set(_)))));
 /// client.delete("/v", Version::Any).await?;
-/// assert!(matches!(changes.next().await, Some(Ok(Change::Deleted))));
+/// assert!(matches!(changes.next().await, Some(Ok(ValueChange::Deleted))));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Change<T> {
+pub enum ValueChange<T> {
     /// The value was set.
     Set(
         /// The new value and its revision.
-        Versioned<T>,
+        VersionedValue<T>,
     ),
     /// The value's znode was deleted.
     Deleted,
 }
 
-/// A stream of changes to a shared value, created by [`Shared::changes`](super::Shared::changes).
+/// A stream of changes to a shared value, created by [`SharedValue::changes`](super::SharedValue::changes).
 ///
 /// After a session expiry, the stream continues in a new session. A payload that cannot be decoded yields
 /// [`Error::Payload`], and the stream continues. Any other error ends the stream. Dropping the stream removes its
@@ -52,42 +53,42 @@ pub enum Change<T> {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::shared::{Change, Shared};
-/// let level = Shared::open("/level", 1).on(&client).await?;
+/// use menagerie_recipes::shared::{ValueChange, SharedValue};
+/// let level = SharedValue::open("/level", 1).on(&client).await?;
 /// let mut changes = level.changes();
 /// changes.try_next().await?; // the first item is the current value
 /// level.set(&2).await?;
-/// assert!(matches!(changes.try_next().await?, Some(Change::Set(new)) if new.value == 2));
+/// assert!(matches!(changes.try_next().await?, Some(ValueChange::Set(new)) if new.value == 2));
 /// # Ok(()) });
 /// ```
-pub struct Changes<T> {
-    stream: Pin<Box<dyn Stream<Item = Result<Change<T>, Error>> + Send>>,
+pub struct ValueChangeStream<T> {
+    stream: Pin<Box<dyn Stream<Item = Result<ValueChange<T>, Error>> + Send>>,
 }
 
-impl<T: Send + 'static> Changes<T> {
+impl<T: Send + 'static> ValueChangeStream<T> {
     pub(super) fn new(watcher: ValueWatcher<T>) -> Self {
         let next = async |mut watcher: ValueWatcher<T>| watcher.next().await.map(|change| (change, watcher));
-        Changes { stream: Box::pin(stream::unfold(watcher, next).fuse()) }
+        ValueChangeStream { stream: Box::pin(stream::unfold(watcher, next).fuse()) }
     }
 }
 
-impl<T> Stream for Changes<T> {
-    type Item = Result<Change<T>, Error>;
+impl<T> Stream for ValueChangeStream<T> {
+    type Item = Result<ValueChange<T>, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.stream.as_mut().poll_next(context)
     }
 }
 
-impl<T> fmt::Debug for Changes<T> {
+impl<T> fmt::Debug for ValueChangeStream<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Changes").finish_non_exhaustive()
+        f.debug_struct("ValueChangeStream").finish_non_exhaustive()
     }
 }
 
 /// The state of the znode that was last reported to the application.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LastReported {
+enum LastReportedState {
     Nothing,
     /// The znode's czxid and mzxid. Recreating the znode changes the first, and every write changes the second.
     Write(Zxid, Zxid),
@@ -99,20 +100,20 @@ enum LastReported {
 pub(super) struct ValueWatcher<T> {
     client: Client,
     path: String,
-    codec: AnyCodec<T>,
-    last_reported: LastReported,
+    codec: DynCodec<T>,
+    last_reported: LastReportedState,
     /// The watch set by the last read.
     watch: Option<OneshotWatch>,
     is_finished: bool,
 }
 
 impl<T> ValueWatcher<T> {
-    pub(super) fn new(client: Client, path: String, codec: AnyCodec<T>) -> Self {
-        ValueWatcher { client, path, codec, last_reported: LastReported::Nothing, watch: None, is_finished: false }
+    pub(super) fn new(client: Client, path: String, codec: DynCodec<T>) -> Self {
+        ValueWatcher { client, path, codec, last_reported: LastReportedState::Nothing, watch: None, is_finished: false }
     }
 
     /// Waits for the next unreported change. Cancel safe.
-    async fn next(&mut self) -> Option<Result<Change<T>, Error>> {
+    async fn next(&mut self) -> Option<Result<ValueChange<T>, Error>> {
         while !self.is_finished {
             if let Some(watch) = &mut self.watch {
                 let event = poll_fn(|context| watch.poll_changed(context)).await;
@@ -144,31 +145,31 @@ impl<T> ValueWatcher<T> {
     }
 
     /// Reads the znode and sets a watch. Returns `None` if it is unchanged, or if it must be read again.
-    async fn read_and_watch(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
+    async fn read_and_watch(&mut self) -> Result<Option<Result<ValueChange<T>, Error>>, client::Error> {
         match self.client.get_data_and_watch(&self.path).await {
             Ok((data, stat, watch)) => {
                 self.watch = Some(watch);
-                let write = LastReported::Write(stat.czxid, stat.mzxid);
+                let write = LastReportedState::Write(stat.czxid, stat.mzxid);
                 let is_new = self.last_reported != write;
                 self.last_reported = write;
-                Ok(is_new.then(|| decode(&self.codec, &self.path, &data, &stat).map(Change::Set)))
+                Ok(is_new.then(|| decode(&self.codec, &self.path, &data, &stat).map(ValueChange::Set)))
             }
             Err(error) if error.is_no_node() => self.watch_for_creation().await,
             Err(error) => Err(error),
         }
     }
 
-    async fn watch_for_creation(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
+    async fn watch_for_creation(&mut self) -> Result<Option<Result<ValueChange<T>, Error>>, client::Error> {
         let (None, watch) = self.client.exists_and_watch(&self.path).await? else { return Ok(None) };
         self.watch = Some(watch);
-        let is_new = self.last_reported != LastReported::Deletion;
-        self.last_reported = LastReported::Deletion;
-        Ok(is_new.then_some(Ok(Change::Deleted)))
+        let is_new = self.last_reported != LastReportedState::Deletion;
+        self.last_reported = LastReportedState::Deletion;
+        Ok(is_new.then_some(Ok(ValueChange::Deleted)))
     }
 }
 
 /// Sends each valid value to `sender` until all receivers are dropped or the client is closed.
-pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: watch::Sender<Arc<Versioned<T>>>) {
+pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: watch::Sender<Arc<VersionedValue<T>>>) {
     loop {
         let change = tokio::select! {
             biased;
@@ -176,7 +177,7 @@ pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: 
             change = watcher.next() => change,
         };
         match change {
-            Some(Ok(Change::Set(value))) => {
+            Some(Ok(ValueChange::Set(value))) => {
                 sender.send_if_modified(|last| {
                     let is_new = last.revision != value.revision;
                     if is_new {
@@ -185,7 +186,9 @@ pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: 
                     is_new
                 });
             }
-            Some(Ok(Change::Deleted)) => warn!(path = watcher.path, "shared value was deleted; keeping the last value"),
+            Some(Ok(ValueChange::Deleted)) => {
+                warn!(path = watcher.path, "shared value was deleted; keeping the last value");
+            }
             Some(Err(error)) => {
                 warn!(path = watcher.path, %error, "cannot read shared value; keeping the last value");
             }

@@ -2,8 +2,8 @@
 //!
 //! ```
 //! # menagerie_recipes::testing::doc_example(async |_| {
-//! use menagerie_recipes::Shared;
-//! let limit = Shared::open("/config/limit", 100).await?;
+//! use menagerie_recipes::SharedValue;
+//! let limit = SharedValue::open("/config/limit", 100).await?;
 //! let mut updates = limit.watch().await?;
 //! limit.set(&250).await?;
 //! updates.changed().await?;
@@ -24,8 +24,8 @@
 //! - A znode that is deleted and recreated counts as a new value, even if it has the same version.
 //! - A payload that cannot be decoded is reported once as an error, and watchers keep the last valid value.
 //! - Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and
-//!   the receipt prevents it from being applied twice. With [`Open::without_receipts`], a lost reply can instead cause
-//!   [`Error::Indeterminate`](crate::Error::Indeterminate).
+//!   the receipt prevents it from being applied twice. With [`SharedValueBuilder::without_receipts`], a lost reply can
+//!   instead cause [`Error::Indeterminate`](crate::Error::Indeterminate).
 //!
 //! # Fencing
 //!
@@ -45,7 +45,7 @@ mod open;
 mod value;
 mod versioned;
 
-pub use changes::{Change, Changes};
-pub use open::Open;
-pub use value::Shared;
-pub use versioned::{Revision, Versioned};
+pub use changes::{ValueChange, ValueChangeStream};
+pub use open::SharedValueBuilder;
+pub use value::SharedValue;
+pub use versioned::{ValueRevision, VersionedValue};

@@ -1,4 +1,4 @@
-//! The constructors and the builder for [`Shared`].
+//! The constructors and the builder for [`SharedValue`].
 
 use std::fmt;
 use std::pin::Pin;
@@ -6,36 +6,40 @@ use std::sync::Arc;
 
 use menagerie_core::client::Client;
 
-use super::value::Shared;
-use crate::common::codec::{AnyCodec, Codec};
+use super::value::SharedValue;
+use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 
-impl<T: Send + Sync + 'static> Shared<T> {
+impl<T: Send + Sync + 'static> SharedValue<T> {
     /// Opens the JSON value at `path`, creating it with the value `initial` if it does not exist.
     ///
     /// Await the returned builder, optionally after setting options.
     #[cfg(feature = "json")]
-    pub fn open(path: impl Into<String>, initial: T) -> Open<T>
+    pub fn open(path: impl Into<String>, initial: T) -> SharedValueBuilder<T>
     where
         T: serde::Serialize + serde::de::DeserializeOwned,
     {
-        Shared::open_as(crate::common::codec::Json, path, initial)
+        SharedValue::open_as(crate::common::codec::Json, path, initial)
     }
 
-    /// Like [`Shared::open`], but encodes the value with `codec`.
+    /// Like [`SharedValue::open`], but encodes the value with `codec`.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |_| {
-    /// use menagerie_recipes::{Shared, codec::Text};
-    /// let motto = Shared::open_as(Text, "/motto", "be brief".to_owned()).await?;
+    /// use menagerie_recipes::{SharedValue, codec::Text};
+    /// let motto = SharedValue::open_as(Text, "/motto", "be brief".to_owned()).await?;
     /// assert_eq!(motto.get().await?.value, "be brief");
     /// # Ok(()) });
     /// ```
-    pub fn open_as(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>, initial: T) -> Open<T> {
-        Open::new(path.into(), initial, Arc::new(codec))
+    pub fn open_as(
+        codec: impl Codec<T> + Send + Sync + 'static,
+        path: impl Into<String>,
+        initial: T,
+    ) -> SharedValueBuilder<T> {
+        SharedValueBuilder::new(path.into(), initial, Arc::new(codec))
     }
 }
 
@@ -45,31 +49,38 @@ impl<T: Send + Sync + 'static> Shared<T> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Parents, Shared};
-/// let result = Shared::open("/deep/down/limit", 1).on(&client).parents(Parents::Require).await;
+/// use menagerie_recipes::{ParentPolicy, SharedValue};
+/// let result = SharedValue::open("/deep/down/limit", 1).on(&client).parents(ParentPolicy::Require).await;
 /// assert!(result.is_err());
-/// assert_eq!(Shared::open("/deep/down/limit", 1).on(&client).await?.get().await?.value, 1);
+/// assert_eq!(SharedValue::open("/deep/down/limit", 1).on(&client).await?.get().await?.value, 1);
 /// # Ok(()) });
 /// ```
 #[must_use = "the value is not opened until this is awaited"]
-pub struct Open<T> {
+pub struct SharedValueBuilder<T> {
     client: Option<Client>,
     path: String,
     initial: T,
-    codec: AnyCodec<T>,
-    parents: Parents,
+    codec: DynCodec<T>,
+    parents: ParentPolicy,
     without_receipts: bool,
 }
 
-impl<T> Open<T> {
-    pub(super) fn new(path: String, initial: T, codec: AnyCodec<T>) -> Self {
-        Open { client: None, path, initial, codec, parents: Parents::default(), without_receipts: false }
+impl<T> SharedValueBuilder<T> {
+    pub(super) fn new(path: String, initial: T, codec: DynCodec<T>) -> Self {
+        SharedValueBuilder {
+            client: None,
+            path,
+            initial,
+            codec,
+            parents: ParentPolicy::default(),
+            without_receipts: false,
+        }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
-    pub fn parents(mut self, parents: Parents) -> Self {
+    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -84,25 +95,25 @@ impl<T> Open<T> {
     }
 }
 
-impl<T: Send + Sync + 'static> IntoFuture for Open<T> {
-    type Output = Result<Shared<T>, Error>;
+impl<T: Send + Sync + 'static> IntoFuture for SharedValueBuilder<T> {
+    type Output = Result<SharedValue<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Opens the value. If the future is dropped, the znode may or may not be created.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Open { client, path, initial, codec, parents, without_receipts } = self;
+            let SharedValueBuilder { client, path, initial, codec, parents, without_receipts } = self;
             let client = ambient::resolve(client, &path).await?;
             let initial = codec.encode(&initial).map_err(|source| Error::payload(&path, source))?;
             // Creating the znode is idempotent, so it needs no receipt.
             CasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;
-            Ok(Shared::new(client, path, codec, parents, without_receipts))
+            Ok(SharedValue::new(client, path, codec, parents, without_receipts))
         })
     }
 }
 
-impl<T> fmt::Debug for Open<T> {
+impl<T> fmt::Debug for SharedValueBuilder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Open").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("SharedValueBuilder").field("path", &self.path).finish_non_exhaustive()
     }
 }

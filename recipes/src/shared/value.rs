@@ -1,4 +1,4 @@
-//! [`Shared`] and its operations.
+//! [`SharedValue`] and its operations.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,22 +8,22 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::sync::watch;
 
-use super::changes::{self, Changes, ValueWatcher};
-use super::versioned::{Revision, Versioned, decode};
-use crate::common::codec::AnyCodec;
+use super::changes::{self, ValueChangeStream, ValueWatcher};
+use super::versioned::{ValueRevision, VersionedValue, decode};
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::parents::Parents;
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::renewal::ensure_session;
 
 /// A typed value that is stored in one znode.
 ///
-/// [`Shared::set_if`] provides compare-and-set. See the [module documentation](super) for the guarantees and failure
-/// handling.
+/// [`SharedValue::set_if`] provides compare-and-set. See the [module documentation](super) for the guarantees and
+/// failure handling.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](super::Open::on) sets another one. Clones share the client,
-/// and switch to its replacement together after a session expiry.
+/// Uses the [ambient client](crate::ambient) unless [`on`](super::SharedValueBuilder::on) sets another one. Clones
+/// share the client, and switch to its replacement together after a session expiry.
 ///
 /// # Cancel safety
 ///
@@ -34,32 +34,32 @@ use crate::session::renewal::ensure_session;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::Shared;
-/// let names = Shared::open("/names", vec!["ann".to_owned()]).on(&client).await?;
+/// use menagerie_recipes::SharedValue;
+/// let names = SharedValue::open("/names", vec!["ann".to_owned()]).on(&client).await?;
 /// let old = names.get().await?;
 /// let updated = [old.value, vec!["bob".to_owned()]].concat();
 /// assert!(names.set_if(old.revision, &updated).await?.is_some());
 /// assert!(names.set_if(old.revision, &updated).await?.is_none(), "the revision is stale");
 /// # Ok(()) });
 /// ```
-pub struct Shared<T> {
+pub struct SharedValue<T> {
     /// The most recent client whose session was known to be alive.
     client: Arc<Mutex<Client>>,
     path: String,
-    codec: AnyCodec<T>,
-    parents: Parents,
+    codec: DynCodec<T>,
+    parents: ParentPolicy,
     without_receipts: bool,
 }
 
-impl<T: Send + Sync + 'static> Shared<T> {
+impl<T: Send + Sync + 'static> SharedValue<T> {
     pub(super) fn new(
         client: Client,
         path: String,
-        codec: AnyCodec<T>,
-        parents: Parents,
+        codec: DynCodec<T>,
+        parents: ParentPolicy,
         without_receipts: bool,
     ) -> Self {
-        Shared { client: Arc::new(Mutex::new(client)), path, codec, parents, without_receipts }
+        SharedValue { client: Arc::new(Mutex::new(client)), path, codec, parents, without_receipts }
     }
 
     /// Returns the path of the value's znode.
@@ -72,7 +72,7 @@ impl<T: Send + Sync + 'static> Shared<T> {
     /// # Errors
     /// - [`Error::Payload`] if the payload cannot be decoded.
     /// - [`Error::Client`] with `NONODE` if the znode was deleted.
-    pub async fn get(&self) -> Result<Versioned<T>, Error> {
+    pub async fn get(&self) -> Result<VersionedValue<T>, Error> {
         let client = self.ensure_session().await?;
         let (data, stat) = until_answered(|| client.get_data(&self.path)).await?;
         decode(&self.codec, &self.path, &data, &stat)
@@ -109,8 +109,8 @@ impl<T: Send + Sync + 'static> Shared<T> {
     /// write, another client could delete the znode, recreate it and bring it to the same version.
     ///
     /// # Errors
-    /// Same as [`Shared::set`].
-    pub async fn set_if(&self, revision: Revision, value: &T) -> Result<Option<Revision>, Error> {
+    /// Same as [`SharedValue::set`].
+    pub async fn set_if(&self, revision: ValueRevision, value: &T) -> Result<Option<ValueRevision>, Error> {
         let data = self.encode(value)?;
         let client = self.ensure_session().await?;
         let mut register = self.register(&client);
@@ -128,15 +128,15 @@ impl<T: Send + Sync + 'static> Shared<T> {
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::StreamExt;
-    /// use menagerie_recipes::shared::{Change, Shared};
-    /// let level = Shared::open("/level", 1).on(&client).await?;
+    /// use menagerie_recipes::shared::{ValueChange, SharedValue};
+    /// let level = SharedValue::open("/level", 1).on(&client).await?;
     /// let mut changes = level.changes();
-    /// let Some(Ok(Change::Set(first))) = changes.next().await else { panic!("no value") };
+    /// let Some(Ok(ValueChange::Set(first))) = changes.next().await else { panic!("no value") };
     /// assert_eq!(first.value, 1);
     /// # Ok(()) });
     /// ```
-    pub fn changes(&self) -> Changes<T> {
-        Changes::new(self.watcher())
+    pub fn changes(&self) -> ValueChangeStream<T> {
+        ValueChangeStream::new(self.watcher())
     }
 
     /// Returns a watch channel that always holds the latest valid value, which is convenient for configuration.
@@ -146,8 +146,8 @@ impl<T: Send + Sync + 'static> Shared<T> {
     /// fails once the client is closed.
     ///
     /// # Errors
-    /// Same as [`Shared::get`], because the channel needs a valid initial value.
-    pub async fn watch(&self) -> Result<watch::Receiver<Arc<Versioned<T>>>, Error> {
+    /// Same as [`SharedValue::get`], because the channel needs a valid initial value.
+    pub async fn watch(&self) -> Result<watch::Receiver<Arc<VersionedValue<T>>>, Error> {
         let first = self.get().await?;
         let (sender, receiver) = watch::channel(Arc::new(first));
         self.client().spawn(changes::forward_to_channel(self.watcher(), sender));
@@ -159,9 +159,9 @@ impl<T: Send + Sync + 'static> Shared<T> {
     async fn read_at_revision(
         &self,
         register: &CasRegister<'_>,
-        revision: Revision,
+        revision: ValueRevision,
     ) -> Result<Option<(Bytes, Stat)>, Error> {
-        let has_revision = |found: &(Bytes, Stat)| Revision::of(&found.1) == revision;
+        let has_revision = |found: &(Bytes, Stat)| ValueRevision::of(&found.1) == revision;
         match register.read().await?.filter(has_revision) {
             Some(found) => Ok(Some(found)),
             None => Ok(register.read_latest().await?.filter(has_revision)),
@@ -192,9 +192,9 @@ impl<T: Send + Sync + 'static> Shared<T> {
     }
 }
 
-impl<T> Clone for Shared<T> {
+impl<T> Clone for SharedValue<T> {
     fn clone(&self) -> Self {
-        Shared {
+        SharedValue {
             client: Arc::clone(&self.client),
             path: self.path.clone(),
             codec: Arc::clone(&self.codec),
@@ -204,8 +204,8 @@ impl<T> Clone for Shared<T> {
     }
 }
 
-impl<T> fmt::Debug for Shared<T> {
+impl<T> fmt::Debug for SharedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("SharedValue").field("path", &self.path).finish_non_exhaustive()
     }
 }

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use menagerie_core::wire::{Stat, Zxid};
 
-use crate::common::codec::AnyCodec;
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 
 /// An identifier for one write of a shared value, used for compare-and-set.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::Shared;
-/// let stock = Shared::open("/stock", 5).on(&client).await?;
+/// use menagerie_recipes::SharedValue;
+/// let stock = SharedValue::open("/stock", 5).on(&client).await?;
 /// let mut revision = stock.get().await?.revision;
 /// for remaining in [4, 3] {
 ///     revision = stock.set_if(revision, &remaining).await?.ok_or("concurrent update")?;
@@ -21,18 +21,18 @@ use crate::common::error::Error;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Revision {
+pub struct ValueRevision {
     created: Zxid,
     pub(super) version: i32,
 }
 
-impl Revision {
+impl ValueRevision {
     pub(super) fn of(stat: &Stat) -> Self {
-        Revision { created: stat.czxid, version: stat.version }
+        ValueRevision { created: stat.czxid, version: stat.version }
     }
 
     pub(super) fn next(self) -> Self {
-        Revision { version: self.version.wrapping_add(1), ..self }
+        ValueRevision { version: self.version.wrapping_add(1), ..self }
     }
 }
 
@@ -40,23 +40,28 @@ impl Revision {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::shared::{Shared, Versioned};
-/// let stock = Shared::open("/stock", 5).on(&client).await?;
-/// let Versioned { value, revision } = stock.get().await?;
+/// use menagerie_recipes::shared::{SharedValue, VersionedValue};
+/// let stock = SharedValue::open("/stock", 5).on(&client).await?;
+/// let VersionedValue { value, revision } = stock.get().await?;
 /// stock.set_if(revision, &(value - 1)).await?.ok_or("concurrent update")?;
 /// assert_eq!(stock.get().await?.value, 4);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Versioned<T> {
+pub struct VersionedValue<T> {
     /// The decoded value.
     pub value: T,
-    /// The revision to pass to [`Shared::set_if`](super::Shared::set_if).
-    pub revision: Revision,
+    /// The revision to pass to [`SharedValue::set_if`](super::SharedValue::set_if).
+    pub revision: ValueRevision,
 }
 
 /// Decodes the data and revision of the znode at `path`.
-pub(super) fn decode<T>(codec: &AnyCodec<T>, path: &str, data: &Bytes, stat: &Stat) -> Result<Versioned<T>, Error> {
+pub(super) fn decode<T>(
+    codec: &DynCodec<T>,
+    path: &str,
+    data: &Bytes,
+    stat: &Stat,
+) -> Result<VersionedValue<T>, Error> {
     let value = codec.decode(data).map_err(|source| Error::payload(path, source))?;
-    Ok(Versioned { value, revision: Revision::of(stat) })
+    Ok(VersionedValue { value, revision: ValueRevision::of(stat) })
 }

@@ -9,11 +9,12 @@ use super::Result;
 
 /// A guard that stops the Tokio clock until the test advances it. Dropping it resumes normal time.
 ///
-/// The clock controls client-side timers: a holder's deadline ([`Held::valid_until`](crate::Held::valid_until)),
-/// acquisition timeouts, the client's pings, and every `tokio::time::sleep` in the program under test.
+/// The clock controls client-side timers: a holder's deadline
+/// ([`HeldResource::valid_until`](crate::HeldResource::valid_until)), acquisition timeouts, the client's pings, and
+/// every `tokio::time::sleep` in the program under test.
 ///
 /// It does not control servers. They time sessions, TTLs and containers by the system clock, even when they are
-/// embedded in the test process. To end a session, use [`Service::expire`](super::Service::expire).
+/// embedded in the test process. To end a session, use [`TestService::expire`](super::TestService::expire).
 ///
 /// Unlike plain `tokio::time::pause`, this clock never advances on its own. Tokio's paused clock jumps to the next
 /// timer whenever all tasks are idle, including while they wait for a server, so timeouts would fire before any reply
@@ -26,16 +27,16 @@ use super::Result;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
-/// use menagerie_recipes::testing::{Clock, Service};
+/// use menagerie_recipes::testing::{PausedClockGuard, TestService};
 /// use menagerie_recipes::{Lock, LossReason, LossPolicy};
 /// # use std::time::Duration;
 ///
-/// let service = Service::server().await?;
+/// let service = TestService::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
 /// let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
 ///
 /// proxy.partition().await;
-/// let clock = Clock::stop()?;
+/// let clock = PausedClockGuard::stop()?;
 /// clock.advance(Duration::from_secs(60)).await;
 /// assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
 /// # Ok(())
@@ -43,12 +44,12 @@ use super::Result;
 /// ```
 #[derive(Debug)]
 #[must_use = "the clock resumes when this is dropped"]
-pub struct Clock {
+pub struct PausedClockGuard {
     /// Keeps a blocking task alive until it is dropped. Tokio does not auto-advance while a blocking task runs.
-    _held: mpsc::Sender<()>,
+    _keep_paused: mpsc::Sender<()>,
 }
 
-impl Clock {
+impl PausedClockGuard {
     /// Stops the clock of the current runtime.
     ///
     /// # Errors
@@ -62,10 +63,10 @@ impl Clock {
                 "stopping the clock requires a current_thread runtime; use #[tokio::test] without a flavor".into()
             );
         }
-        let (held, released) = mpsc::channel::<()>();
+        let (keep_paused, released) = mpsc::channel::<()>();
         drop(tokio::task::spawn_blocking(move || released.recv().is_ok()));
         tokio::time::pause();
-        Ok(Clock { _held: held })
+        Ok(PausedClockGuard { _keep_paused: keep_paused })
     }
 
     /// Advances the clock by `time`.
@@ -76,7 +77,7 @@ impl Clock {
     }
 }
 
-impl Drop for Clock {
+impl Drop for PausedClockGuard {
     fn drop(&mut self) {
         // If the runtime is shutting down, there is no clock to resume.
         if Handle::try_current().is_ok() {

@@ -5,17 +5,17 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 
 use menagerie_core::client::Client;
-use menagerie_core::wire::{Ttl, path};
+use menagerie_core::wire::{EphemeralOwnerCodec, path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::contender_name::is_contender;
-use super::{Result, Service, eventually};
+use super::{Result, TestService, eventually};
 
 /// The number of characters of a leaked znode's data to include in the error.
 const MAX_SHOWN_CHARS: usize = 60;
 
-impl Service {
+impl TestService {
     /// Returns the number of watches on the service.
     ///
     /// For embedded servers, this counts all watches. For an external service, it counts only the data watches under
@@ -38,11 +38,11 @@ impl Service {
 
     /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all watches to be removed.
     ///
-    /// See [`Service::watches`] for the watches that are counted.
+    /// See [`TestService::watches`] for the watches that are counted.
     ///
     /// # Errors
     /// Fails if any watch remains, listing the path and session of each data watch. Also fails like
-    /// [`Service::watches`].
+    /// [`TestService::watches`].
     pub async fn assert_no_watches(&self) -> Result {
         let Err(error) = eventually("leaked watches", || self.watches(), |count| *count == 0).await else {
             return Ok(());
@@ -68,7 +68,7 @@ impl Service {
         let last = Mutex::new(String::new());
         let scan = async || {
             let found = orphans(&client, path).await?;
-            let listed: Vec<String> = found.iter().map(Orphan::to_string).collect();
+            let listed: Vec<String> = found.iter().map(OrphanNode::to_string).collect();
             *last.lock().unwrap_or_else(PoisonError::into_inner) = listed.join("\n  ");
             Ok(found)
         };
@@ -111,14 +111,14 @@ fn parse_wchp(text: &str, root: &str) -> Vec<String> {
 
 /// A znode that its owner should have deleted.
 #[derive(Debug)]
-struct Orphan {
+struct OrphanNode {
     path: String,
     /// The owning session, or 0 if the znode is not ephemeral.
     session: i64,
     data: String,
 }
 
-impl fmt::Display for Orphan {
+impl fmt::Display for OrphanNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.session {
             0 => write!(f, "{}: a contender without a session", self.path)?,
@@ -128,7 +128,7 @@ impl fmt::Display for Orphan {
     }
 }
 
-async fn orphans(client: &Client, root: &str) -> Result<Vec<Orphan>> {
+async fn orphans(client: &Client, root: &str) -> Result<Vec<OrphanNode>> {
     let mut found = Vec::new();
     let mut walk = client.walk(root);
     while let Some(visited) = walk.next().await {
@@ -137,7 +137,12 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<Orphan>> {
             visited => visited?,
         };
         let owner = visited.stat.ephemeral_owner;
-        let session = if owner == Ttl::CONTAINER_OWNER || Ttl::from_owner(owner).is_some() { 0 } else { owner };
+        let session =
+            if owner == EphemeralOwnerCodec::CONTAINER_OWNER || EphemeralOwnerCodec::decode_ttl(owner).is_some() {
+                0
+            } else {
+                owner
+            };
         if visited.path == root || session == 0 && !is_contender(path::name(&visited.path)) {
             continue;
         }
@@ -146,7 +151,7 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<Orphan>> {
             Err(error) if error.is_no_node() => {}
             data => {
                 let data = String::from_utf8_lossy(&data?.0).chars().take(MAX_SHOWN_CHARS).collect();
-                found.push(Orphan { path: visited.path, session, data });
+                found.push(OrphanNode { path: visited.path, session, data });
             }
         }
     }

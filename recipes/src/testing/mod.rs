@@ -5,10 +5,10 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> menagerie_recipes::testing::Result {
-//! use menagerie_recipes::testing::{Service, soon};
+//! use menagerie_recipes::testing::{TestService, soon};
 //! use menagerie_recipes::{Lock, LossReason, LossPolicy};
 //!
-//! let service = Service::server().await?;
+//! let service = TestService::server().await?;
 //! let (client, proxy) = service.client_with_proxy().await?;
 //! let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
 //!
@@ -24,17 +24,17 @@
 //! # }
 //! ```
 //!
-//! - [`Service`] is the ZooKeeper service that the program under test connects to: an embedded server, an embedded
+//! - [`TestService`] is the ZooKeeper service that the program under test connects to: an embedded server, an embedded
 //!   ensemble or an external service.
-//! - [`Service::expire`] expires a session immediately.
-//! - [`Proxy`] sits between a client and the service. It can drop connections, simulate a network partition, and drop a
-//!   reply *after* the server has applied the request.
-//! - [`Service::lag`] makes a member of an embedded ensemble fall behind the leader.
-//! - [`Service::assert_no_watches`] and [`Service::assert_no_orphans`] report leaked watches and znodes.
+//! - [`TestService::expire`] expires a session immediately.
+//! - [`FaultProxy`] sits between a client and the service. It can drop connections, simulate a network partition, and
+//!   drop a reply *after* the server has applied the request.
+//! - [`TestService::lag`] makes a member of an embedded ensemble fall behind the leader.
+//! - [`TestService::assert_no_watches`] and [`TestService::assert_no_orphans`] report leaked watches and znodes.
 //! - [`soon`] and [`eventually`] wait for an event or a condition, with a timeout.
 //! - [`poll_times`] cancels a future at a chosen await point.
-//! - [`Clock`] stops and advances client-side time.
-//! - [`SeededRng`] makes the recipes' random choices reproducible.
+//! - [`PausedClockGuard`] stops and advances client-side time.
+//! - [`SeededRngGuard`] makes the recipes' random choices reproducible.
 //! - The `container` module, with the `containers` feature, runs servers and ensembles in Docker.
 
 mod clock;
@@ -52,10 +52,10 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 
-pub use clock::Clock;
-pub use proxy::{Fault, Proxy};
-pub use seeded_rng::SeededRng;
-pub use service::{Service, SessionToExpire};
+pub use clock::PausedClockGuard;
+pub use proxy::{FaultProxy, ProxyFault};
+pub use seeded_rng::SeededRngGuard;
+pub use service::{SessionToExpire, TestService};
 pub use wait::{PollOutcome, eventually, poll_times, soon};
 
 /// The result type of tests and test helpers, which accepts any error.
@@ -83,7 +83,7 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(50);
 /// The session timeout of test clients: one minute.
 ///
 /// It is long enough that sessions do not expire by accident on a slow machine, because a stalled test times out first.
-/// Use [`Service::expire`] to end such a session.
+/// Use [`TestService::expire`] to end such a session.
 pub const LONG_SESSION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs one of this crate's doc examples against a new embedded server. The example's client is also the ambient

@@ -13,25 +13,25 @@ use crate::common::random::replay;
 /// will mistake each other's znodes for their own.
 ///
 /// ```
-/// use menagerie_recipes::testing::SeededRng;
+/// use menagerie_recipes::testing::SeededRngGuard;
 ///
-/// let replay = SeededRng::seeded(7);
+/// let replay = SeededRngGuard::seeded(7);
 /// // ... run the simulation on a single-threaded runtime on this thread ...
 /// drop(replay);
 /// ```
 #[derive(Debug)]
 #[must_use = "the seed applies only until this guard is dropped"]
-pub struct SeededRng(PhantomData<*const ()>);
+pub struct SeededRngGuard(PhantomData<*const ()>);
 
-impl SeededRng {
+impl SeededRngGuard {
     /// Seeds the current thread's RNG. Creating a second guard on the same thread restarts the RNG from the new seed.
     pub fn seeded(seed: u64) -> Self {
         replay::set(Some(seed));
-        SeededRng(PhantomData)
+        SeededRngGuard(PhantomData)
     }
 }
 
-impl Drop for SeededRng {
+impl Drop for SeededRngGuard {
     fn drop(&mut self) {
         replay::set(None);
     }
@@ -39,13 +39,13 @@ impl Drop for SeededRng {
 
 #[cfg(test)]
 mod tests {
-    use super::SeededRng;
+    use super::SeededRngGuard;
     use crate::common::random::guid;
 
     #[test]
     fn same_seed_yields_same_guids_until_dropped() {
         let drawn = |seed| {
-            let _replay = SeededRng::seeded(seed);
+            let _replay = SeededRngGuard::seeded(seed);
             (0..100).map(|_| guid()).collect::<Vec<_>>()
         };
         let (once, again, other) = (drawn(7), drawn(7), drawn(8));

@@ -8,7 +8,7 @@ use menagerie_core::server::ServerId;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
 use uuid::Uuid;
 
-use super::{LONG_SESSION_TIMEOUT, Proxy, Result};
+use super::{FaultProxy, LONG_SESSION_TIMEOUT, Result};
 
 /// The tick time of embedded servers. It is short so that sessions with timeouts below [`LONG_SESSION_TIMEOUT`] can
 /// expire quickly.
@@ -25,8 +25,8 @@ const MEMBERS: usize = 3;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
-/// use menagerie_recipes::{Lock, testing::Service};
-/// let service = Service::server().await?;
+/// use menagerie_recipes::{Lock, testing::TestService};
+/// let service = TestService::server().await?;
 /// let client = service.client().await?;
 /// let guard = Lock::acquire(service.path("lock")).on(&client).await?;
 /// assert_eq!(service.children(&service.path("lock")).await?.len(), 1);
@@ -35,20 +35,20 @@ const MEMBERS: usize = 3;
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Service {
+pub struct TestService {
     hosts: String,
     root: String,
-    kind: ServiceKind,
+    kind: TestServiceKind,
 }
 
 #[derive(Debug)]
-enum ServiceKind {
+enum TestServiceKind {
     External,
     Server(#[expect(dead_code, reason = "kept only so that the server keeps running")] Server),
     Ensemble(Ensemble),
 }
 
-impl Service {
+impl TestService {
     /// Starts or selects a service according to the environment, so that one test can run against any kind.
     ///
     /// - If `MENAGERIE_TEST_CONNECT` is set, uses the external service at that connect string.
@@ -56,14 +56,14 @@ impl Service {
     /// - If `MENAGERIE_TEST_SERVICE` is `server` or is not set, starts an embedded server.
     ///
     /// # Errors
-    /// Fails like [`Service::server`], or if `MENAGERIE_TEST_SERVICE` has any other value.
+    /// Fails like [`TestService::server`], or if `MENAGERIE_TEST_SERVICE` has any other value.
     pub async fn start() -> Result<Self> {
         if let Ok(hosts) = std::env::var("MENAGERIE_TEST_CONNECT") {
-            return Ok(Service::external(hosts));
+            return Ok(TestService::external(hosts));
         }
         match std::env::var("MENAGERIE_TEST_SERVICE").as_deref() {
-            Ok("ensemble") => Service::ensemble(MEMBERS).await,
-            Err(_) | Ok("server") => Service::server().await,
+            Ok("ensemble") => TestService::ensemble(MEMBERS).await,
+            Err(_) | Ok("server") => TestService::server().await,
             Ok(other) => Err(format!("MENAGERIE_TEST_SERVICE must be server or ensemble, not {other:?}").into()),
         }
     }
@@ -75,7 +75,7 @@ impl Service {
     pub async fn server() -> Result<Self> {
         let server = Server::builder().tick_time(TICK).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
-        Ok(Service::of(server.connect_string(), ServiceKind::Server(server)))
+        Ok(TestService::of(server.connect_string(), TestServiceKind::Server(server)))
     }
 
     /// Starts an embedded ensemble of `members` members with a tick time of 200 ms.
@@ -83,21 +83,21 @@ impl Service {
     /// An unresponsive member times out after 30 seconds. A killed member is detected immediately.
     ///
     /// # Errors
-    /// Same as [`Service::server`].
+    /// Same as [`TestService::server`].
     pub async fn ensemble(members: usize) -> Result<Self> {
         let builder = Ensemble::builder(members).tick_time(TICK).limits(PEER_TIMEOUT_TICKS);
         let builder = builder.max_session_timeout(LONG_SESSION_TIMEOUT).extended_types_enabled(true);
         let ensemble = builder.start().await?;
-        Ok(Service::of(ensemble.connect_string(), ServiceKind::Ensemble(ensemble)))
+        Ok(TestService::of(ensemble.connect_string(), TestServiceKind::Ensemble(ensemble)))
     }
 
     /// Uses the external service at the connect string `hosts`. Its servers must allow four-letter words.
     pub fn external(hosts: impl Into<String>) -> Self {
-        Service::of(hosts.into(), ServiceKind::External)
+        TestService::of(hosts.into(), TestServiceKind::External)
     }
 
-    fn of(hosts: String, kind: ServiceKind) -> Self {
-        Service { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
+    fn of(hosts: String, kind: TestServiceKind) -> Self {
+        TestService { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
     }
 
     /// Returns the service's connect string.
@@ -110,15 +110,15 @@ impl Service {
         format!("{}/{name}", self.root)
     }
 
-    /// Returns the directory of [`Service::path`] if the service is external and may have other users.
+    /// Returns the directory of [`TestService::path`] if the service is external and may have other users.
     pub(super) fn shared_service_root(&self) -> Option<&str> {
-        matches!(self.kind, ServiceKind::External).then_some(&self.root)
+        matches!(self.kind, TestServiceKind::External).then_some(&self.root)
     }
 
     /// Returns the embedded ensemble, for inspecting or partitioning it. Returns `None` for other kinds of service.
     pub fn members(&self) -> Option<&Ensemble> {
         match &self.kind {
-            ServiceKind::Ensemble(ensemble) => Some(ensemble),
+            TestServiceKind::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
@@ -126,7 +126,7 @@ impl Service {
     /// Returns the embedded ensemble, for killing or restarting members. Returns `None` for other kinds of service.
     pub fn members_mut(&mut self) -> Option<&mut Ensemble> {
         match &mut self.kind {
-            ServiceKind::Ensemble(ensemble) => Some(ensemble),
+            TestServiceKind::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
@@ -139,7 +139,7 @@ impl Service {
         connect(&self.hosts).await
     }
 
-    /// Like [`Service::client`], but connects only to the given member of the embedded ensemble.
+    /// Like [`TestService::client`], but connects only to the given member of the embedded ensemble.
     ///
     /// # Errors
     /// Fails if the member does not exist or no session can be established.
@@ -148,12 +148,12 @@ impl Service {
         Ok(connect(&address.ok_or_else(|| format!("there is no embedded member {member}"))?.to_string()).await?)
     }
 
-    /// Like [`Service::client`], but connects through a new [`Proxy`], for injecting faults.
+    /// Like [`TestService::client`], but connects through a new [`FaultProxy`], for injecting faults.
     ///
     /// # Errors
     /// Fails if no local port can be bound or no session can be established.
-    pub async fn client_with_proxy(&self) -> Result<(Client, Proxy)> {
-        let proxy = Proxy::start(&self.hosts).await?;
+    pub async fn client_with_proxy(&self) -> Result<(Client, FaultProxy)> {
+        let proxy = FaultProxy::start(&self.hosts).await?;
         Ok((proxy.client().await?, proxy))
     }
 
@@ -163,7 +163,7 @@ impl Service {
     /// a server. `session` is either a client or the credentials of any session (see [`Client::session`]).
     ///
     /// This method takes over the session and closes it, which first disconnects a connected client. To simulate a
-    /// machine that stays isolated until its session expires, partition its [`Proxy`] first.
+    /// machine that stays isolated until its session expires, partition its [`FaultProxy`] first.
     ///
     /// # Errors
     /// Fails if the session does not exist or cannot be closed.
@@ -188,8 +188,8 @@ impl Service {
 
     /// Makes a follower of the embedded ensemble fall behind, by silently holding back the leader's messages to it.
     ///
-    /// Reads on that member (see [`Service::client_at`]) return stale data, and writes and `sync` wait.
-    /// [`Service::catch_up`] ends the lag. After 30 seconds, the member times out, leaves the leader and closes its
+    /// Reads on that member (see [`TestService::client_at`]) return stale data, and writes and `sync` wait.
+    /// [`TestService::catch_up`] ends the lag. After 30 seconds, the member times out, leaves the leader and closes its
     /// client connections.
     ///
     /// # Errors
@@ -204,7 +204,7 @@ impl Service {
         Ok(())
     }
 
-    /// Ends every [`Service::lag`] and every partition of the embedded ensemble. Lagging members then catch up.
+    /// Ends every [`TestService::lag`] and every partition of the embedded ensemble. Lagging members then catch up.
     pub fn catch_up(&self) {
         if let Some(ensemble) = self.members() {
             ensemble.heal();
@@ -256,14 +256,14 @@ impl Service {
     }
 }
 
-/// The session to end with [`Service::expire`], converted from a client or from session credentials.
+/// The session to end with [`TestService::expire`], converted from a client or from session credentials.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::testing::{Service, SessionToExpire};
-/// let service = Service::server().await?;
+/// use menagerie_recipes::testing::{TestService, SessionToExpire};
+/// let service = TestService::server().await?;
 /// let client = service.client().await?;
 /// client.create("/ephemeral", "", CreateMode::Ephemeral).await?;
 /// let session = SessionToExpire::from(client.session()); // the credentials could come from another process

@@ -44,8 +44,8 @@ pub async fn soon<T>(description: &str, event: impl Future<Output = T>) -> Resul
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
-/// use menagerie_recipes::testing::{Service, eventually};
-/// let service = Service::server().await?;
+/// use menagerie_recipes::testing::{TestService, eventually};
+/// let service = TestService::server().await?;
 /// eventually("no contenders", || service.children("/lock"), Vec::is_empty).await?;
 /// # Ok(())
 /// # }

@@ -8,14 +8,14 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
-use super::Start;
+use super::StartPosition;
 use super::message_name::{MESSAGE_PREFIX, sequence_number, sorted_messages};
-use super::reader::{Subscription, TopicReader};
-use crate::common::codec::{AnyCodec, Codec};
+use super::reader::{TopicReader, TopicSubscription};
+use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::reliable_write::exactly_once::ExactlyOnce;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::exactly_once::ExactlyOnceWrite;
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialSeries;
 use crate::session::ambient::{self, on_client};
 
@@ -23,8 +23,8 @@ use crate::session::ambient::{self, on_client};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::topic::{Retention, Topic};
-/// let topic = Topic::<u32>::at("/news").on(&client).retention(Retention::Last(2));
+/// use menagerie_recipes::topic::{RetentionPolicy, Topic};
+/// let topic = Topic::<u32>::at("/news").on(&client).retention(RetentionPolicy::Last(2));
 /// for number in 1..=5 {
 ///     topic.publish(&number).await?;
 /// }
@@ -33,7 +33,7 @@ use crate::session::ambient::{self, on_client};
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Retention {
+pub enum RetentionPolicy {
     /// Keeps only the newest messages. Each publish deletes the older ones.
     Last(
         /// The number of messages to keep.
@@ -51,10 +51,10 @@ pub enum Retention {
     Forever,
 }
 
-impl Default for Retention {
+impl Default for RetentionPolicy {
     /// Returns a policy that keeps the last 1,000 messages.
     fn default() -> Self {
-        Retention::Last(1000)
+        RetentionPolicy::Last(1000)
     }
 }
 
@@ -74,22 +74,22 @@ impl Default for Retention {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::topic::{Start, Topic};
+/// use menagerie_recipes::topic::{StartPosition, Topic};
 /// let topic = Topic::<String>::at("/news").on(&client);
 /// topic.publish(&"one".to_owned()).await?;
 /// topic.publish(&"two".to_owned()).await?;
-/// let first = topic.subscribe(Start::Beginning).await?.try_next().await?.ok_or("no message")?;
+/// let first = topic.subscribe(StartPosition::Beginning).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!(first.payload, "one");
-/// let second = topic.subscribe(Start::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
+/// let second = topic.subscribe(StartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!(second.payload, "two");
 /// # Ok(()) });
 /// ```
 pub struct Topic<T> {
     client: Option<Client>,
     path: String,
-    codec: AnyCodec<T>,
-    retention: Retention,
-    parents: Parents,
+    codec: DynCodec<T>,
+    retention: RetentionPolicy,
+    parents: ParentPolicy,
 }
 
 #[cfg(feature = "json")]
@@ -107,8 +107,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
             client: None,
             path: path.into(),
             codec: Arc::new(codec),
-            retention: Retention::default(),
-            parents: Parents::default(),
+            retention: RetentionPolicy::default(),
+            parents: ParentPolicy::default(),
         }
     }
 
@@ -116,16 +116,16 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Sets the retention policy that this handle applies when it publishes.
     ///
-    /// The default is [`Retention::Last`] with 1,000 messages.
+    /// The default is [`RetentionPolicy::Last`] with 1,000 messages.
     #[must_use]
-    pub fn retention(mut self, retention: Retention) -> Self {
+    pub fn retention(mut self, retention: RetentionPolicy) -> Self {
         self.retention = retention;
         self
     }
 
-    /// Sets how missing directories are handled. The default is [`Parents::Container`].
+    /// Sets how missing directories are handled. The default is [`ParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: Parents) -> Self {
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -149,14 +149,14 @@ impl<T: Send + Sync + 'static> Topic<T> {
             let series =
                 SequentialSeries { client: &client, directory: &messages, number: sequence_number, ttl: self.ttl() };
             let description = format!("publishing to {}", self.path);
-            let mut once = ExactlyOnce::new(&client, &receipts);
-            let mut end = None;
+            let mut once = ExactlyOnceWrite::new(&client, &receipts);
+            let mut tail = None;
             loop {
-                match once.commit(&description, |multi| series.append(multi, &name, [&payload], end.as_ref())).await {
+                match once.commit(&description, |multi| series.append(multi, &name, [&payload], tail.as_ref())).await {
                     Ok(created) => break series.renumber_overflowed(created).await?,
                     // The directory's sequence counter has overflowed, or another publisher took the next number.
                     Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
-                        end = series.tail().await?;
+                        tail = series.tail().await?;
                     }
                     Err(Error::Client(error)) if error.is_no_node() => {
                         parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
@@ -165,7 +165,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
                     Err(error) => return Err(error),
                 }
             }
-            if let Retention::Last(count) = self.retention
+            if let RetentionPolicy::Last(count) = self.retention
                 && let Err(error) = trim(&client, &messages, count).await
             {
                 // The publish itself succeeded, and the next one trims again.
@@ -178,12 +178,12 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Subscribes to the topic, starting at `from`.
     ///
-    /// The subscription includes every message that is published after this method returns. With [`Start::Now`], it
-    /// excludes every message that was published before the call.
+    /// The subscription includes every message that is published after this method returns. With
+    /// [`StartPosition::Now`], it excludes every message that was published before the call.
     ///
     /// # Errors
     /// Returns [`Error::Client`] if the server does not allow listing the messages.
-    pub async fn subscribe(&self, from: Start) -> Result<Subscription<T>, Error> {
+    pub async fn subscribe(&self, from: StartPosition) -> Result<TopicSubscription<T>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let reader = TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.parents, from).await?;
         Ok(reader.into_subscription())
@@ -206,7 +206,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     fn ttl(&self) -> Option<Duration> {
         match self.retention {
-            Retention::For(time) => Some(time),
+            RetentionPolicy::For(time) => Some(time),
             _ => None,
         }
     }

@@ -5,9 +5,9 @@
 //! ```
 //! # menagerie_recipes::testing::doc_example(async |_| {
 //! use futures_util::TryStreamExt;
-//! use menagerie_recipes::topic::{Start, Topic};
+//! use menagerie_recipes::topic::{StartPosition, Topic};
 //! let prices = Topic::<f64>::at("/prices");
-//! let mut updates = prices.subscribe(Start::Now).await?;
+//! let mut updates = prices.subscribe(StartPosition::Now).await?;
 //! prices.publish(&9.5).await?;
 //! let message = updates.try_next().await?.ok_or("stream ended")?;
 //! assert_eq!(message.payload, 9.5);
@@ -18,12 +18,12 @@
 //!
 //! Each publish is applied exactly once. A subscriber receives the messages in publication order, and each retained
 //! message at least once. One subscription never repeats a message, but a subscriber that resumes from an older
-//! [`Token`] after a crash receives the later messages again.
+//! [`ResumeToken`] after a crash receives the later messages again.
 //!
 //! # Failure handling
 //!
 //! - Subscriptions survive reconnects and the deletion of the topic's directories.
-//! - Messages that were deleted before they could be read are counted in [`Message::missed`].
+//! - Messages that were deleted before they could be read are counted in [`TopicMessage::missed`].
 //! - A payload that cannot be decoded yields an error in its position, and the stream continues.
 //!
 //! # Fencing
@@ -45,6 +45,6 @@ mod message_name;
 mod reader;
 mod token;
 
-pub use handle::{Retention, Topic};
-pub use reader::{Message, Subscription};
-pub use token::{Start, Token};
+pub use handle::{RetentionPolicy, Topic};
+pub use reader::{TopicMessage, TopicSubscription};
+pub use token::{ResumeToken, StartPosition};

@@ -14,13 +14,13 @@ use menagerie_core::wire::{Stat, Zxid, path};
 use tracing::debug;
 
 use super::message_name::sorted_messages;
-use super::{Start, Token};
-use crate::common::codec::AnyCodec;
+use super::{ResumeToken, StartPosition};
+use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::number::{self, SequenceNumber};
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::common::server_clock::created_at;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 
 /// The maximum number of message reads that are pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
@@ -30,24 +30,24 @@ const READ_AHEAD: usize = 32;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::topic::{Retention, Start, Topic};
-/// let topic = Topic::<u32>::at("/news").on(&client).retention(Retention::Last(1));
-/// let mut all = topic.subscribe(Start::Now).await?;
+/// use menagerie_recipes::topic::{RetentionPolicy, StartPosition, Topic};
+/// let topic = Topic::<u32>::at("/news").on(&client).retention(RetentionPolicy::Last(1));
+/// let mut all = topic.subscribe(StartPosition::Now).await?;
 /// topic.publish(&1).await?;
 /// let first = all.try_next().await?.ok_or("no message")?;
 /// topic.publish(&2).await?;
 /// topic.publish(&3).await?;
-/// let message = topic.subscribe(Start::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
+/// let message = topic.subscribe(StartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!((message.payload, message.missed), (3, 1));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Message<T> {
+pub struct TopicMessage<T> {
     /// The decoded payload.
     pub payload: T,
     /// The token for resuming after this message. Store it once the message has been processed.
-    pub token: Token,
+    pub token: ResumeToken,
     /// The time at which the message was published, by the server's clock.
     pub published: SystemTime,
     /// The number of messages between the previous one and this one that were deleted before they could be read.
@@ -62,35 +62,35 @@ pub struct Message<T> {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::{StreamExt, TryStreamExt};
-/// use menagerie_recipes::topic::{Start, Topic};
+/// use menagerie_recipes::topic::{StartPosition, Topic};
 /// let topic = Topic::<u32>::at("/news").on(&client);
-/// let news = topic.subscribe(Start::Now).await?;
+/// let news = topic.subscribe(StartPosition::Now).await?;
 /// topic.publish(&1).await?;
 /// topic.publish(&2).await?;
 /// let two: Vec<_> = news.map_ok(|message| message.payload).take(2).try_collect().await?;
 /// assert_eq!(two, [1, 2]);
 /// # Ok(()) });
 /// ```
-pub struct Subscription<T> {
-    stream: Pin<Box<dyn Stream<Item = Result<Message<T>, Error>> + Send>>,
+pub struct TopicSubscription<T> {
+    stream: Pin<Box<dyn Stream<Item = Result<TopicMessage<T>, Error>> + Send>>,
 }
 
-impl<T> Stream for Subscription<T> {
-    type Item = Result<Message<T>, Error>;
+impl<T> Stream for TopicSubscription<T> {
+    type Item = Result<TopicMessage<T>, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.stream.as_mut().poll_next(context)
     }
 }
 
-impl<T> fmt::Debug for Subscription<T> {
+impl<T> fmt::Debug for TopicSubscription<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Subscription").finish_non_exhaustive()
+        f.debug_struct("TopicSubscription").finish_non_exhaustive()
     }
 }
 
 /// An in-flight read of one message.
-struct PendingRead {
+struct PendingMessageRead {
     sequence: SequenceNumber,
     path: String,
     call: Call<(Bytes, Stat)>,
@@ -100,11 +100,11 @@ struct PendingRead {
 pub(super) struct TopicReader<T> {
     client: Client,
     messages: String,
-    codec: AnyCodec<T>,
-    parents: Parents,
+    codec: DynCodec<T>,
+    parents: ParentPolicy,
     /// The czxid of the messages directory, or `None` before the first listing.
     epoch: Option<i64>,
-    /// The sequence number of the next message, or `None` to accept any.
+    /// The lowest sequence number that may be delivered next, or `None` to start at the oldest message.
     next: Option<SequenceNumber>,
     /// The number of missed messages that have not been reported yet.
     missed: u32,
@@ -112,7 +112,7 @@ pub(super) struct TopicReader<T> {
     /// The directory's pzxid at the last listing. A znode with a higher czxid is not the one that was listed. The pzxid
     /// stops advancing on creates once the sequence counter has overflowed.
     listed_at: Zxid,
-    pending_reads: VecDeque<PendingRead>,
+    pending_reads: VecDeque<PendingMessageRead>,
     /// The child watch set by the last listing.
     watch: Option<OneshotWatch>,
     is_finished: bool,
@@ -122,9 +122,9 @@ impl<T: Send + 'static> TopicReader<T> {
     pub(super) async fn start(
         client: Client,
         messages: String,
-        codec: AnyCodec<T>,
-        parents: Parents,
-        from: Start,
+        codec: DynCodec<T>,
+        parents: ParentPolicy,
+        from: StartPosition,
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {
             client,
@@ -140,14 +140,14 @@ impl<T: Send + 'static> TopicReader<T> {
             watch: None,
             is_finished: false,
         };
-        if let Start::Token(token) = from {
+        if let StartPosition::Token(token) = from {
             reader.epoch = Some(token.epoch);
             reader.next = Some(token.sequence + 1);
         }
         // Sync first, so that a lagging server cannot make an older message appear new.
         until_answered(|| reader.client.sync(&reader.messages)).await?;
         reader.list().await?;
-        if from == Start::Now
+        if from == StartPosition::Now
             && let Some((last, _)) = reader.listed.drain(..).next_back()
         {
             reader.next = Some(last + 1);
@@ -155,15 +155,15 @@ impl<T: Send + 'static> TopicReader<T> {
         Ok(reader)
     }
 
-    pub(super) fn into_subscription(self) -> Subscription<T> {
+    pub(super) fn into_subscription(self) -> TopicSubscription<T> {
         let stream = stream::unfold(self, |mut reader| async move {
             let message = reader.next().await;
             message.map(|message| (message, reader))
         });
-        Subscription { stream: Box::pin(stream.fuse()) }
+        TopicSubscription { stream: Box::pin(stream.fuse()) }
     }
 
-    async fn next(&mut self) -> Option<Result<Message<T>, Error>> {
+    async fn next(&mut self) -> Option<Result<TopicMessage<T>, Error>> {
         while !self.is_finished {
             match self.step().await {
                 Ok(None) => {}
@@ -178,14 +178,14 @@ impl<T: Send + 'static> TopicReader<T> {
     }
 
     /// Delivers the next listed message. If there is none, waits for a change, lists again and returns `None`.
-    async fn step(&mut self) -> Result<Option<Result<Message<T>, Error>>, client::Error> {
+    async fn step(&mut self) -> Result<Option<Result<TopicMessage<T>, Error>>, client::Error> {
         while self.pending_reads.len() < READ_AHEAD
             && let Some((sequence, name)) = self.listed.pop_front()
         {
             let path = path::join(&self.messages, &name);
-            self.pending_reads.push_back(PendingRead { sequence, call: self.client.get_data(&path), path });
+            self.pending_reads.push_back(PendingMessageRead { sequence, call: self.client.get_data(&path), path });
         }
-        if let Some(PendingRead { sequence, path, call }) = self.pending_reads.pop_front() {
+        if let Some(PendingMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
             return match await_or_retry(call, || self.client.get_data(&path)).await {
                 // A different message with the same name, in a recreated directory. The next listing finds it.
                 Ok((_, stat)) if number::is_from_counter(sequence) && stat.czxid > self.listed_at => Ok(None),
@@ -209,15 +209,15 @@ impl<T: Send + 'static> TopicReader<T> {
         path: &str,
         data: &Bytes,
         stat: &Stat,
-    ) -> Result<Message<T>, Error> {
+    ) -> Result<TopicMessage<T>, Error> {
         let gap = self.next.map_or(0, |next| number::count_between(next, sequence));
         self.missed = self.missed.saturating_add(gap);
         self.next = Some(sequence + 1);
         // If decoding fails, `missed` is kept for the next message that decodes.
         let payload = self.codec.decode(data).map_err(|source| Error::payload(path, source))?;
-        Ok(Message {
+        Ok(TopicMessage {
             payload,
-            token: Token { epoch: self.epoch.unwrap_or_default(), sequence },
+            token: ResumeToken { epoch: self.epoch.unwrap_or_default(), sequence },
             published: created_at(stat),
             missed: std::mem::take(&mut self.missed),
         })

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, Multi};
+use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, path};
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
-use super::record::{Decision, TxnRecord, Vote};
-use super::txn_node::{AckScope, TxnNode};
+use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
+use super::txn_node::{AckScope, TwoPhaseNode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::random;
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::exactly_once::ExactlyOnce;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::exactly_once::ExactlyOnceWrite;
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
 
 /// A builder for a two-phase transaction. Call [`CoordinatorBuilder::begin`] to start it.
@@ -39,7 +39,7 @@ pub struct CoordinatorBuilder {
     participants: Vec<String>,
     payload: Bytes,
     timeout: Option<Duration>,
-    parents: Parents,
+    parents: ParentPolicy,
 }
 
 impl CoordinatorBuilder {
@@ -57,7 +57,7 @@ impl CoordinatorBuilder {
             participants,
             payload: Bytes::new(),
             timeout: None,
-            parents: Parents::default(),
+            parents: ParentPolicy::default(),
         }
     }
 
@@ -80,8 +80,8 @@ impl CoordinatorBuilder {
         self
     }
 
-    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
-    pub fn parents(mut self, parents: Parents) -> Self {
+    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
+    pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -98,31 +98,36 @@ impl CoordinatorBuilder {
     /// Dropping the future deletes the transaction in the background. If a participant has already voted or the session
     /// ends first, the transaction stays open, and [`TwoPhaseTxn::unfinished`](super::TwoPhaseTxn::unfinished) lists
     /// it.
-    pub async fn begin(self) -> Result<Coordinator, Error> {
+    pub async fn begin(self) -> Result<TwoPhaseCoordinator, Error> {
         let span = debug_span!("tx.begin", path = self.path);
         self.create().instrument(span).await
     }
 
-    async fn create(self) -> Result<Coordinator, Error> {
+    async fn create(self) -> Result<TwoPhaseCoordinator, Error> {
         if self.participants.is_empty() {
             return Err(Error::Invalid(format!("{}: a transaction needs at least one participant", self.path)));
         }
         self.participants.iter().try_for_each(|name| check_name(name))?;
         let client = ambient::resolve(self.client, &self.path).await?;
-        let record =
-            TxnRecord { decision: None, timeout: self.timeout, participants: self.participants, payload: self.payload };
+        let record = TwoPhaseRecord {
+            decision: None,
+            timeout: self.timeout,
+            participants: self.participants,
+            payload: self.payload,
+        };
         let path = path::join(&self.path, &random::guid().to_string());
-        let node = TxnNode { client: client.clone(), path: path.clone() };
+        let node = TwoPhaseNode { client: client.clone(), path: path.clone() };
         let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
         let target = CleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
-        let cleanup = Cleanup::arm_for(&client, CreateMode::Persistent, target);
+        let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
         let data = record.encode();
-        let create = |multi: Multi| {
+        let create = |multi: MultiBuilder| {
             let multi = multi.create(&path, data.clone(), CreateMode::Persistent);
             children.iter().fold(multi, |multi, child| multi.create(child, "", CreateMode::Persistent))
         };
         // Use a receipt: other processes may finish and delete the transaction before a lost reply is retried.
-        let (mut once, description) = (ExactlyOnce::new(&client, &self.path), format!("beginning transaction {path}"));
+        let (mut once, description) =
+            (ExactlyOnceWrite::new(&client, &self.path), format!("beginning transaction {path}"));
         loop {
             match once.commit(&description, create).await {
                 Err(Error::Client(error)) if error.is_no_node() => {
@@ -132,7 +137,7 @@ impl CoordinatorBuilder {
             }
         }
         cleanup.disarm();
-        Ok(Coordinator::new(node, record))
+        Ok(TwoPhaseCoordinator::new(node, record))
     }
 }
 
@@ -144,27 +149,27 @@ impl CoordinatorBuilder {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
 /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
 /// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
-/// transactions.participant(tx.id(), "bank").await?.vote(Vote::Yes, "").await?;
+/// transactions.participant(tx.id(), "bank").await?.vote(TwoPhaseVote::Yes, "").await?;
 /// let votes = tx.votes().await?;
 /// assert!(votes["bank"].is_some() && votes["shop"].is_none());
 /// assert!(!tx.abort("the shop did not respond").await?.is_committed());
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Coordinator {
-    node: TxnNode,
-    record: TxnRecord,
-    /// The time by which all votes must have arrived.
+pub struct TwoPhaseCoordinator {
+    node: TwoPhaseNode,
+    record: TwoPhaseRecord,
+    /// The time by which all votes must have arrived, or `None` if the transaction has no timeout.
     deadline: Option<Instant>,
 }
 
-impl Coordinator {
-    pub(super) fn new(node: TxnNode, record: TxnRecord) -> Self {
+impl TwoPhaseCoordinator {
+    pub(super) fn new(node: TwoPhaseNode, record: TwoPhaseRecord) -> Self {
         let deadline = record.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        Coordinator { node, record, deadline }
+        TwoPhaseCoordinator { node, record, deadline }
     }
 
     /// Returns the transaction's unique ID, which participants and replacement coordinators use to open it.
@@ -189,7 +194,7 @@ impl Coordinator {
     /// # Errors
     /// - [`Error::Malformed`] if a participant's znode does not contain a valid vote.
     /// - [`Error::Client`] if the server rejects a read.
-    pub async fn votes(&self) -> Result<BTreeMap<String, Option<(Vote, String)>>, Error> {
+    pub async fn votes(&self) -> Result<BTreeMap<String, Option<(TwoPhaseVote, String)>>, Error> {
         let mut votes = BTreeMap::new();
         for name in &self.record.participants {
             votes.insert(name.clone(), self.node.vote_of(name).await?);
@@ -212,7 +217,7 @@ impl Coordinator {
     ///
     /// # Cancel safety
     /// Dropping the future removes its watches. The decision may or may not have been made.
-    pub async fn decision(&self) -> Result<Decision, Error> {
+    pub async fn decision(&self) -> Result<TwoPhaseDecision, Error> {
         let span = debug_span!("tx.decision", path = self.node.path);
         self.node.decide(self.deadline).instrument(span).await
     }
@@ -222,11 +227,11 @@ impl Coordinator {
     /// If the transaction was already decided, that decision stands, even if it was to commit.
     ///
     /// # Errors
-    /// Same as [`Coordinator::decision`].
+    /// Same as [`TwoPhaseCoordinator::decision`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the transaction may or may not be aborted.
-    pub async fn abort(&self, reason: &str) -> Result<Decision, Error> {
+    pub async fn abort(&self, reason: &str) -> Result<TwoPhaseDecision, Error> {
         self.node.abort(&self.record, reason.to_owned()).await
     }
 
@@ -243,10 +248,10 @@ impl Coordinator {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
     /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
     /// # let tx = transactions.coordinate(["retired"]).begin().await?;
-    /// # transactions.participant(tx.id(), "retired").await?.vote(Vote::Yes, "").await?;
+    /// # transactions.participant(tx.id(), "retired").await?.vote(TwoPhaseVote::Yes, "").await?;
     /// # tx.decision().await?;
     /// for txn in transactions.unfinished().await? {
     ///     if txn.decision.is_some() && txn.participants == ["retired"] {
@@ -258,7 +263,7 @@ impl Coordinator {
     /// ```
     ///
     /// # Errors
-    /// - [`Error::Invalid`] if the transaction is undecided. Call [`Coordinator::abort`] first.
+    /// - [`Error::Invalid`] if the transaction is undecided. Call [`TwoPhaseCoordinator::abort`] first.
     /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
     pub async fn forget(&self) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! Two-phase commit: either all participants apply a change, or none does.
 //!
 //! ```
-//! use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+//! use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
 //! # menagerie_recipes::testing::doc_example(async |_| {
 //! let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).payload("order 17").begin().await?;
 //!
@@ -9,7 +9,7 @@
 //! for name in ["bank", "shop"] {
 //!     let participant = TwoPhaseTxn::participant("/tx", tx.id(), name).await?;
 //!     assert_eq!(participant.payload(), "order 17");
-//!     participant.vote(Vote::Yes, "prepared").await?;
+//!     participant.vote(TwoPhaseVote::Yes, "prepared").await?;
 //! }
 //!
 //! assert!(tx.decision().await?.is_committed());
@@ -39,7 +39,7 @@
 //!   without a coordinator.
 //! - If a participant dies before voting, the transaction aborts when the timeout elapses.
 //! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
-//!   it [acknowledges](Participant::done) the decision.
+//!   it [acknowledges](TwoPhaseParticipant::done) the decision.
 //! - A write whose reply is lost is retried. Version checks prevent it from being applied twice, and the stored state
 //!   then gives the outcome.
 //!
@@ -71,8 +71,8 @@
 //!
 //! - A participant that voted yes must wait for the decision. If there is no timeout and no coordinator takes over, it
 //!   waits forever.
-//! - A decision is stored only until all participants acknowledge it or [`Coordinator::forget`] is called. Any process
-//!   that must always learn the outcome, including the coordinator, should be a participant.
+//! - A decision is stored only until all participants acknowledge it or [`TwoPhaseCoordinator::forget`] is called. Any
+//!   process that must always learn the outcome, including the coordinator, should be a participant.
 //! - The commit checks all votes in one request, which is limited to 1 MiB.
 //!
 //! # Test coverage
@@ -86,7 +86,7 @@ mod record;
 mod transactions;
 mod txn_node;
 
-pub use coordinator::{Coordinator, CoordinatorBuilder};
-pub use participant::{Participant, VoteOutcome};
-pub use record::{Decision, Vote};
-pub use transactions::{BoundTwoPhaseTxn, TwoPhaseTxn, UnfinishedTxn};
+pub use coordinator::{CoordinatorBuilder, TwoPhaseCoordinator};
+pub use participant::{TwoPhaseParticipant, VoteOutcome};
+pub use record::{TwoPhaseDecision, TwoPhaseVote};
+pub use transactions::{TwoPhaseTxn, TwoPhaseTxnHandle, UnfinishedTxn};

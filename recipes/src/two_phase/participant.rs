@@ -6,8 +6,8 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
-use super::record::{Decision, TxnRecord, Vote};
-use super::txn_node::{AckScope, INITIAL_VERSION, TxnNode, sleep_until};
+use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
+use super::txn_node::{AckScope, INITIAL_VERSION, TwoPhaseNode, sleep_until};
 use crate::common::error::Error;
 use crate::common::retry;
 
@@ -18,24 +18,24 @@ use crate::common::retry;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// # use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
 /// # let transactions = TwoPhaseTxn::at("/tx").on(&client);
 /// # let tx = transactions.coordinate(["shop"]).begin().await?;
-/// transactions.participant(tx.id(), "shop").await?.vote(Vote::Yes, "").await?;
+/// transactions.participant(tx.id(), "shop").await?.vote(TwoPhaseVote::Yes, "").await?;
 /// # tx.decision().await?;
 /// // After a crash, the participant recovers its vote.
 /// let shop = transactions.participant(tx.id(), "shop").await?;
-/// assert_eq!(shop.voted(), Some(Vote::Yes));
+/// assert_eq!(shop.voted(), Some(TwoPhaseVote::Yes));
 /// assert!(shop.decision().await?.is_committed());
 /// shop.done().await?; // acknowledge after applying the change
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Participant {
-    node: TxnNode,
+pub struct TwoPhaseParticipant {
+    node: TwoPhaseNode,
     name: String,
-    record: TxnRecord,
-    voted: Option<Vote>,
+    record: TwoPhaseRecord,
+    voted: Option<TwoPhaseVote>,
     deadline: Option<Instant>,
 }
 
@@ -43,13 +43,14 @@ pub struct Participant {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{VoteOutcome, TwoPhaseTxn, Vote};
+/// use menagerie_recipes::two_phase::{VoteOutcome, TwoPhaseTxn, TwoPhaseVote};
 /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
 /// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
-/// let (bank, shop) = (transactions.participant(tx.id(), "bank").await?, transactions.participant(tx.id(), "shop").await?);
-/// assert_eq!(bank.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
+/// let (bank, shop) =
+///     (transactions.participant(tx.id(), "bank").await?, transactions.participant(tx.id(), "shop").await?);
+/// assert_eq!(bank.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
 /// let decision = tx.abort("out of stock").await?;
-/// assert_eq!(shop.vote(Vote::Yes, "").await?, VoteOutcome::TooLate(decision));
+/// assert_eq!(shop.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::TooLate(decision));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,21 +60,21 @@ pub enum VoteOutcome {
     /// The transaction was decided before this vote. Follow the decision.
     ///
     /// The decision can be to commit, if another handle for the same participant has already voted and acknowledged.
-    TooLate(Decision),
+    TooLate(TwoPhaseDecision),
 }
 
 /// The index in a vote's multi of the check that the transaction is still open.
 const TXN_CHECK_OP: usize = 0;
 
-impl Participant {
-    pub(super) async fn open(node: TxnNode, name: String) -> Result<Self, Error> {
+impl TwoPhaseParticipant {
+    pub(super) async fn open(node: TwoPhaseNode, name: String) -> Result<Self, Error> {
         let record = node.read_latest().await?.record;
         if !record.participants.contains(&name) {
             return Err(Error::Invalid(format!("{name:?} is not a participant of {}", node.path)));
         }
         let voted = node.vote_of(&name).await?.map(|(vote, _)| vote);
         let deadline = record.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        Ok(Participant { node, name, record, voted, deadline })
+        Ok(TwoPhaseParticipant { node, name, record, voted, deadline })
     }
 
     /// Returns the participant's name.
@@ -94,7 +95,7 @@ impl Participant {
     /// Returns the vote that was already stored when this handle was opened, for example from before a crash.
     ///
     /// Returns `None` if the participant had not voted or had already acknowledged the decision.
-    pub fn voted(&self) -> Option<Vote> {
+    pub fn voted(&self) -> Option<TwoPhaseVote> {
         self.voted
     }
 
@@ -109,16 +110,16 @@ impl Participant {
     /// - [`Error::Invalid`] if the participant has already cast a different vote.
     /// - [`Error::SessionExpired`] if the session expires. Open the participant again to see whether the vote was
     ///   recorded.
-    /// - [`Error::Client`] with `NONODE` if the transaction no longer exists, as for [`Participant::decision`].
+    /// - [`Error::Client`] with `NONODE` if the transaction no longer exists, as for [`TwoPhaseParticipant::decision`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the vote may or may not be recorded.
-    pub async fn vote(&self, vote: Vote, reason: &str) -> Result<VoteOutcome, Error> {
-        let span = debug_span!("tx.vote", path = self.node.path, site = self.name, %vote);
+    pub async fn vote(&self, vote: TwoPhaseVote, reason: &str) -> Result<VoteOutcome, Error> {
+        let span = debug_span!("tx.vote", path = self.node.path, participant = self.name, %vote);
         self.cast(vote, reason).instrument(span).await
     }
 
-    async fn cast(&self, vote: Vote, reason: &str) -> Result<VoteOutcome, Error> {
+    async fn cast(&self, vote: TwoPhaseVote, reason: &str) -> Result<VoteOutcome, Error> {
         let (client, vote_path) = (&self.node.client, self.node.participant_path(&self.name));
         let data = vote.encode(reason);
         loop {
@@ -137,7 +138,7 @@ impl Participant {
     }
 
     /// Determines the outcome of a rejected vote. This handle or another one may have voted earlier.
-    async fn resolve_rejected_vote(&self, vote: Vote, error: client::Error) -> Result<VoteOutcome, Error> {
+    async fn resolve_rejected_vote(&self, vote: TwoPhaseVote, error: client::Error) -> Result<VoteOutcome, Error> {
         if !matches!(error.multi_failure(), Some((_, ErrorCode::BadVersion))) {
             return Err(error.into());
         }
@@ -166,12 +167,12 @@ impl Participant {
     ///
     /// # Cancel safety
     /// Dropping the future removes its watches.
-    pub async fn decision(&self) -> Result<Decision, Error> {
-        let span = debug_span!("tx.decision", path = self.node.path, site = self.name);
+    pub async fn decision(&self) -> Result<TwoPhaseDecision, Error> {
+        let span = debug_span!("tx.decision", path = self.node.path, participant = self.name);
         self.await_decision().instrument(span).await
     }
 
-    async fn await_decision(&self) -> Result<Decision, Error> {
+    async fn await_decision(&self) -> Result<TwoPhaseDecision, Error> {
         loop {
             let state = self.node.read().await?;
             if let Some(decision) = state.record.decision {
@@ -197,7 +198,7 @@ impl Participant {
     /// # Cancel safety
     /// If the future is dropped, the acknowledgement may or may not be recorded.
     pub async fn done(&self) -> Result<(), Error> {
-        let span = debug_span!("tx.done", path = self.node.path, site = self.name);
+        let span = debug_span!("tx.done", path = self.node.path, participant = self.name);
         self.node.acknowledge(AckScope::Participant(&self.name)).instrument(span).await.map(drop)
     }
 }

@@ -11,16 +11,16 @@ use crate::common::error::Error;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{Decision, TwoPhaseTxn};
+/// use menagerie_recipes::two_phase::{TwoPhaseDecision, TwoPhaseTxn};
 /// let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).on(&client).begin().await?;
 /// let decision = tx.abort("out of stock").await?;
-/// assert_eq!(decision, Decision::Aborted { reason: "out of stock".to_owned() });
+/// assert_eq!(decision, TwoPhaseDecision::Aborted { reason: "out of stock".to_owned() });
 /// assert_eq!((decision.is_committed(), decision.to_string().as_str()), (false, "aborted: out of stock"));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Decision {
+pub enum TwoPhaseDecision {
     /// All participants voted yes, and each must apply the change.
     Committed,
     /// No participant may apply the change.
@@ -30,18 +30,18 @@ pub enum Decision {
     },
 }
 
-impl Decision {
+impl TwoPhaseDecision {
     /// Returns `true` if the participants must apply the change.
     pub fn is_committed(&self) -> bool {
-        *self == Decision::Committed
+        *self == TwoPhaseDecision::Committed
     }
 }
 
-impl fmt::Display for Decision {
+impl fmt::Display for TwoPhaseDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Decision::Committed => f.write_str(COMMITTED),
-            Decision::Aborted { reason } => write!(f, "{ABORTED}: {reason}"),
+            TwoPhaseDecision::Committed => f.write_str(COMMITTED),
+            TwoPhaseDecision::Aborted { reason } => write!(f, "{ABORTED}: {reason}"),
         }
     }
 }
@@ -53,16 +53,16 @@ impl fmt::Display for Decision {
 /// # let transactions = menagerie_recipes::TwoPhaseTxn::at("/tx").on(&client);
 /// # let tx = transactions.coordinate(["shop"]).payload("3").begin().await?;
 /// # let stock = 5;
-/// use menagerie_recipes::two_phase::Vote;
+/// use menagerie_recipes::two_phase::TwoPhaseVote;
 /// let shop = transactions.participant(tx.id(), "shop").await?;
 /// let wanted: u32 = std::str::from_utf8(shop.payload())?.parse()?;
-/// let vote = if wanted <= stock { Vote::Yes } else { Vote::No };
+/// let vote = if wanted <= stock { TwoPhaseVote::Yes } else { TwoPhaseVote::No };
 /// shop.vote(vote, "").await?;
 /// assert!(tx.decision().await?.is_committed());
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Vote {
+pub enum TwoPhaseVote {
     /// The participant can apply the change, and guarantees to do so on commit, even after a crash.
     Yes,
     /// The participant cannot apply the change, so the transaction must abort.
@@ -78,21 +78,21 @@ const NO_TIMEOUT: &str = "-";
 
 /// The data of a transaction's znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct TxnRecord {
-    /// `None` while the transaction is open.
-    pub(super) decision: Option<Decision>,
+pub(super) struct TwoPhaseRecord {
+    /// The decision to commit or abort, or `None` while the transaction is open.
+    pub(super) decision: Option<TwoPhaseDecision>,
     pub(super) timeout: Option<Duration>,
     /// The participants' names, sorted and without duplicates.
     pub(super) participants: Vec<String>,
     pub(super) payload: Bytes,
 }
 
-impl TxnRecord {
+impl TwoPhaseRecord {
     pub(super) fn encode(&self) -> Bytes {
         let state = match &self.decision {
             None => OPEN.to_owned(),
-            Some(Decision::Committed) => COMMITTED.to_owned(),
-            Some(Decision::Aborted { reason }) => line(ABORTED, reason),
+            Some(TwoPhaseDecision::Committed) => COMMITTED.to_owned(),
+            Some(TwoPhaseDecision::Aborted { reason }) => line(ABORTED, reason),
         };
         let limit = self.timeout.map_or_else(|| NO_TIMEOUT.to_owned(), |limit| milliseconds(limit).to_string());
         let header = format!("{state}\n{limit}\n{}\n", self.participants.join("/"));
@@ -101,7 +101,7 @@ impl TxnRecord {
 
     /// Decodes the data of the znode at `path`, or returns [`Error::Malformed`].
     pub(super) fn decode(path: &str, data: &Bytes) -> Result<Self, Error> {
-        TxnRecord::parse(data).ok_or_else(|| malformed(path, "expected a transaction"))
+        TwoPhaseRecord::parse(data).ok_or_else(|| malformed(path, "expected a transaction"))
     }
 
     fn parse(data: &Bytes) -> Option<Self> {
@@ -109,12 +109,12 @@ impl TxnRecord {
         let (state, limit, participants) = (take_line(&mut rest)?, take_line(&mut rest)?, take_line(&mut rest)?);
         let decision = match split(&state) {
             (OPEN, "") => None,
-            (COMMITTED, "") => Some(Decision::Committed),
-            (ABORTED, reason) => Some(Decision::Aborted { reason: reason.to_owned() }),
+            (COMMITTED, "") => Some(TwoPhaseDecision::Committed),
+            (ABORTED, reason) => Some(TwoPhaseDecision::Aborted { reason: reason.to_owned() }),
             _ => return None,
         };
         let timeout = if limit == NO_TIMEOUT { None } else { Some(Duration::from_millis(limit.parse().ok()?)) };
-        Some(TxnRecord {
+        Some(TwoPhaseRecord {
             decision,
             timeout,
             participants: participants.split('/').map(str::to_owned).collect(),
@@ -123,7 +123,7 @@ impl TxnRecord {
     }
 }
 
-impl Vote {
+impl TwoPhaseVote {
     pub(super) fn encode(self, reason: &str) -> String {
         line(self.word(), reason)
     }
@@ -136,21 +136,21 @@ impl Vote {
         let text = str::from_utf8(data).map_err(|_| malformed(path, "expected a vote"))?;
         match split(text) {
             ("", "") => Ok(None),
-            (YES, reason) => Ok(Some((Vote::Yes, reason.to_owned()))),
-            (NO, reason) => Ok(Some((Vote::No, reason.to_owned()))),
+            (YES, reason) => Ok(Some((TwoPhaseVote::Yes, reason.to_owned()))),
+            (NO, reason) => Ok(Some((TwoPhaseVote::No, reason.to_owned()))),
             _ => Err(malformed(path, "expected a vote")),
         }
     }
 
     fn word(self) -> &'static str {
         match self {
-            Vote::Yes => YES,
-            Vote::No => NO,
+            TwoPhaseVote::Yes => YES,
+            TwoPhaseVote::No => NO,
         }
     }
 }
 
-impl fmt::Display for Vote {
+impl fmt::Display for TwoPhaseVote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.word())
     }
@@ -185,50 +185,53 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn record(decision: Option<Decision>) -> TxnRecord {
-        TxnRecord { decision, timeout: None, participants: vec!["a".to_owned()], payload: "p".into() }
+    fn record(decision: Option<TwoPhaseDecision>) -> TwoPhaseRecord {
+        TwoPhaseRecord { decision, timeout: None, participants: vec!["a".to_owned()], payload: "p".into() }
     }
 
     #[test]
     fn records_and_votes_round_trip() {
-        let aborted = |reason: &str| Some(Decision::Aborted { reason: reason.to_owned() });
-        for decision in [None, Some(Decision::Committed), aborted(""), aborted("a: no money")] {
+        let aborted = |reason: &str| Some(TwoPhaseDecision::Aborted { reason: reason.to_owned() });
+        for decision in [None, Some(TwoPhaseDecision::Committed), aborted(""), aborted("a: no money")] {
             for timeout in [None, Some(Duration::from_millis(1500))] {
                 for payload in ["", "x", "two\nlines\n"] {
                     let participants = vec!["a".to_owned(), "b c".to_owned()];
                     let record =
-                        TxnRecord { decision: decision.clone(), timeout, participants, payload: payload.into() };
-                    assert_eq!(TxnRecord::decode("/t", &record.encode()).unwrap(), record);
+                        TwoPhaseRecord { decision: decision.clone(), timeout, participants, payload: payload.into() };
+                    assert_eq!(TwoPhaseRecord::decode("/t", &record.encode()).unwrap(), record);
                 }
             }
         }
-        let endless = TxnRecord { timeout: Some(Duration::MAX), ..record(None) };
-        assert_eq!(TxnRecord::decode("/t", &endless.encode()).unwrap().timeout, Some(Duration::from_millis(u64::MAX)));
-        for vote in [Vote::Yes, Vote::No] {
+        let endless = TwoPhaseRecord { timeout: Some(Duration::MAX), ..record(None) };
+        assert_eq!(
+            TwoPhaseRecord::decode("/t", &endless.encode()).unwrap().timeout,
+            Some(Duration::from_millis(u64::MAX))
+        );
+        for vote in [TwoPhaseVote::Yes, TwoPhaseVote::No] {
             for reason in ["", "so it is"] {
                 let data = Bytes::from(vote.encode(reason));
-                assert_eq!(Vote::decode("/t/a", &data).unwrap(), Some((vote, reason.to_owned())));
+                assert_eq!(TwoPhaseVote::decode("/t/a", &data).unwrap(), Some((vote, reason.to_owned())));
             }
         }
-        assert_eq!(Vote::decode("/t/a", &Bytes::new()).unwrap(), None);
+        assert_eq!(TwoPhaseVote::decode("/t/a", &Bytes::new()).unwrap(), None);
     }
 
     #[test]
     fn newlines_in_a_reason_are_replaced() {
-        let record = record(Some(Decision::Aborted { reason: "one\ntwo\n".to_owned() }));
-        let read = TxnRecord::decode("/t", &record.encode()).unwrap();
-        assert_eq!(read.decision, Some(Decision::Aborted { reason: "one two".to_owned() }));
+        let record = record(Some(TwoPhaseDecision::Aborted { reason: "one\ntwo\n".to_owned() }));
+        let read = TwoPhaseRecord::decode("/t", &record.encode()).unwrap();
+        assert_eq!(read.decision, Some(TwoPhaseDecision::Aborted { reason: "one two".to_owned() }));
         assert_eq!((read.participants, read.payload), (record.participants, record.payload));
     }
 
     #[test]
     fn malformed_records_and_votes_are_rejected() {
         for data in ["", "open", "open\n-\n", "closed\n-\na\n", "open early\n-\na\n", "open\nsoon\na\n"] {
-            assert!(matches!(TxnRecord::decode("/t", &data.into()), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(TwoPhaseRecord::decode("/t", &data.into()), Err(Error::Malformed { .. })), "{data:?}");
         }
         for data in [&b"maybe"[..], b" yes", b"\xff"] {
             let data = Bytes::from_static(data);
-            assert!(matches!(Vote::decode("/t/a", &data), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(TwoPhaseVote::decode("/t/a", &data), Err(Error::Malformed { .. })), "{data:?}");
         }
     }
 }

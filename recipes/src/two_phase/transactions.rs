@@ -5,9 +5,9 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::{Zxid, path};
 use uuid::Uuid;
 
-use super::record::TxnRecord;
-use super::txn_node::TxnNode;
-use super::{Coordinator, CoordinatorBuilder, Decision, Participant};
+use super::record::TwoPhaseRecord;
+use super::txn_node::TwoPhaseNode;
+use super::{CoordinatorBuilder, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::{children_or_empty, until_answered};
@@ -22,9 +22,9 @@ use crate::session::ambient::{self, on_client};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
-/// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
 /// let id = TwoPhaseTxn::coordinate("/tx", ["bank"]).begin().await?.id().to_owned(); // then the coordinator dies
-/// TwoPhaseTxn::participant("/tx", &id, "bank").await?.vote(Vote::Yes, "").await?;
+/// TwoPhaseTxn::participant("/tx", &id, "bank").await?.vote(TwoPhaseVote::Yes, "").await?;
 /// let successor = TwoPhaseTxn::resume("/tx", &id).await?;
 /// assert!(successor.decision().await?.is_committed());
 /// # Ok(()) });
@@ -43,18 +43,22 @@ impl TwoPhaseTxn {
         TwoPhaseTxn::at(path).coordinate(participants)
     }
 
-    /// Takes over as coordinator of an existing transaction. See [`BoundTwoPhaseTxn::resume`].
-    pub async fn resume(path: impl Into<String>, id: &str) -> Result<Coordinator, Error> {
+    /// Takes over as coordinator of an existing transaction. See [`TwoPhaseTxnHandle::resume`].
+    pub async fn resume(path: impl Into<String>, id: &str) -> Result<TwoPhaseCoordinator, Error> {
         TwoPhaseTxn::at(path).resume(id).await
     }
 
-    /// Lists the unfinished transactions under `path`. See [`BoundTwoPhaseTxn::unfinished`].
+    /// Lists the unfinished transactions under `path`. See [`TwoPhaseTxnHandle::unfinished`].
     pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTxn>, Error> {
         TwoPhaseTxn::at(path).unfinished().await
     }
 
-    /// Opens a transaction as the participant `name`. See [`BoundTwoPhaseTxn::participant`].
-    pub async fn participant(path: impl Into<String>, id: &str, name: impl Into<String>) -> Result<Participant, Error> {
+    /// Opens a transaction as the participant `name`. See [`TwoPhaseTxnHandle::participant`].
+    pub async fn participant(
+        path: impl Into<String>,
+        id: &str,
+        name: impl Into<String>,
+    ) -> Result<TwoPhaseParticipant, Error> {
         TwoPhaseTxn::at(path).participant(id, name).await
     }
 
@@ -62,18 +66,18 @@ impl TwoPhaseTxn {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
     /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
     /// let tx = transactions.coordinate(["a", "b"]).begin().await?;
     /// let participant = transactions.participant(tx.id(), "a").await?;
-    /// participant.vote(Vote::No, "out of stock").await?;
+    /// participant.vote(TwoPhaseVote::No, "out of stock").await?;
     /// assert_eq!(tx.decision().await?.to_string(), "aborted: a: out of stock");
     /// participant.done().await?;
     /// assert!(transactions.unfinished().await?.is_empty());
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundTwoPhaseTxn {
-        BoundTwoPhaseTxn { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> TwoPhaseTxnHandle {
+        TwoPhaseTxnHandle { client: None, path: path.into() }
     }
 }
 
@@ -90,7 +94,7 @@ impl TwoPhaseTxn {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundTwoPhaseTxn {
+pub struct TwoPhaseTxnHandle {
     client: Option<Client>,
     path: String,
 }
@@ -119,10 +123,10 @@ pub struct UnfinishedTxn {
     /// The payload that describes the change.
     pub payload: Bytes,
     /// The decision, or `None` if the transaction is still open.
-    pub decision: Option<Decision>,
+    pub decision: Option<TwoPhaseDecision>,
 }
 
-impl BoundTwoPhaseTxn {
+impl TwoPhaseTxnHandle {
     on_client!(client);
 
     /// Creates a builder for a transaction. Call [`begin`](CoordinatorBuilder::begin) to start it.
@@ -142,10 +146,10 @@ impl BoundTwoPhaseTxn {
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
-    pub async fn resume(&self, id: &str) -> Result<Coordinator, Error> {
+    pub async fn resume(&self, id: &str) -> Result<TwoPhaseCoordinator, Error> {
         let node = self.node(id).await?;
         let record = node.read_latest().await?.record;
-        Ok(Coordinator::new(node, record))
+        Ok(TwoPhaseCoordinator::new(node, record))
     }
 
     /// Lists the transactions that are undecided or not fully acknowledged, oldest first.
@@ -165,7 +169,7 @@ impl BoundTwoPhaseTxn {
             match self.node(&id).await?.read().await {
                 Ok(state) => {
                     let created = state.created_zxid();
-                    let TxnRecord { decision, participants, payload, .. } = state.record;
+                    let TwoPhaseRecord { decision, participants, payload, .. } = state.record;
                     found.push((created, UnfinishedTxn { id, participants, payload, decision }));
                 }
                 Err(Error::Client(error)) if error.is_no_node() => {}
@@ -180,17 +184,17 @@ impl BoundTwoPhaseTxn {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction has no such participant.
-    /// - The errors of [`BoundTwoPhaseTxn::resume`].
+    /// - The errors of [`TwoPhaseTxnHandle::resume`].
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
-    pub async fn participant(&self, id: &str, name: impl Into<String>) -> Result<Participant, Error> {
-        Participant::open(self.node(id).await?, name.into()).await
+    pub async fn participant(&self, id: &str, name: impl Into<String>) -> Result<TwoPhaseParticipant, Error> {
+        TwoPhaseParticipant::open(self.node(id).await?, name.into()).await
     }
 
-    async fn node(&self, id: &str) -> Result<TxnNode, Error> {
+    async fn node(&self, id: &str) -> Result<TwoPhaseNode, Error> {
         check_name(id)?;
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        Ok(TxnNode { client, path: path::join(&self.path, id) })
+        Ok(TwoPhaseNode { client, path: path::join(&self.path, id) })
     }
 }

@@ -5,7 +5,7 @@ use menagerie_core::wire::{ErrorCode, Stat, Zxid, path};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::record::{Decision, TxnRecord, Vote};
+use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use crate::common::error::Error;
 use crate::common::retry::{self, await_or_retry, until_answered};
 use crate::watch::children::ChildrenCache;
@@ -17,19 +17,19 @@ const VOTED_VERSION: i32 = 1;
 
 /// A handle to the znode of one two-phase transaction.
 #[derive(Debug, Clone)]
-pub(super) struct TxnNode {
+pub(super) struct TwoPhaseNode {
     pub(super) client: Client,
     pub(super) path: String,
 }
 
 /// The result of reading a transaction's znode, with a watch on it.
-pub(super) struct TxnState {
-    pub(super) record: TxnRecord,
+pub(super) struct WatchedTwoPhaseRecord {
+    pub(super) record: TwoPhaseRecord,
     stat: Stat,
     pub(super) watch: OneshotWatch,
 }
 
-impl TxnState {
+impl WatchedTwoPhaseRecord {
     /// Returns the zxid that created the transaction, which orders transactions by age.
     pub(super) fn created_zxid(&self) -> Zxid {
         self.stat.czxid
@@ -43,7 +43,7 @@ pub(super) enum AckScope<'a> {
     Participant(&'a str),
     /// All participants.
     All,
-    /// No participant. The transaction is only deleted if no acknowledgement is outstanding.
+    /// Acknowledges for no participant. Used only to delete a transaction that needs no more acknowledgements.
     NoParticipant,
 }
 
@@ -66,26 +66,26 @@ enum VoteTally {
     Missing(Vec<String>),
 }
 
-impl TxnNode {
+impl TwoPhaseNode {
     pub(super) fn participant_path(&self, name: &str) -> String {
         path::join(&self.path, name)
     }
 
     /// Reads the transaction after a `sync`, so the result includes any decision made before this call.
-    pub(super) async fn read_latest(&self) -> Result<TxnState, Error> {
+    pub(super) async fn read_latest(&self) -> Result<WatchedTwoPhaseRecord, Error> {
         until_answered(|| self.client.sync(&self.path)).await?;
         self.read().await
     }
 
     /// Reads the transaction from the connected server, which may be lagging.
-    pub(super) async fn read(&self) -> Result<TxnState, Error> {
+    pub(super) async fn read(&self) -> Result<WatchedTwoPhaseRecord, Error> {
         let (data, stat, watch) = until_answered(|| self.client.get_data_and_watch(&self.path)).await?;
-        Ok(TxnState { record: TxnRecord::decode(&self.path, &data)?, stat, watch })
+        Ok(WatchedTwoPhaseRecord { record: TwoPhaseRecord::decode(&self.path, &data)?, stat, watch })
     }
 
     /// Waits until all participants have voted, one votes no, or `deadline` passes. Then decides, unless another
     /// process already has.
-    pub(super) async fn decide(&self, deadline: Option<Instant>) -> Result<Decision, Error> {
+    pub(super) async fn decide(&self, deadline: Option<Instant>) -> Result<TwoPhaseDecision, Error> {
         let new_children = || ChildrenCache::new(self.client.clone(), self.path.clone());
         let mut children = new_children();
         loop {
@@ -116,12 +116,14 @@ impl TxnNode {
     }
 
     /// Aborts the transaction unless it is already decided, and returns the decision in effect.
-    pub(super) async fn abort(&self, record: &TxnRecord, reason: String) -> Result<Decision, Error> {
-        let decision = Decision::Aborted { reason };
-        let data = TxnRecord { decision: Some(decision), ..record.clone() }.encode();
+    pub(super) async fn abort(&self, record: &TwoPhaseRecord, reason: String) -> Result<TwoPhaseDecision, Error> {
+        let decision = TwoPhaseDecision::Aborted { reason };
+        let data = TwoPhaseRecord { decision: Some(decision), ..record.clone() }.encode();
         loop {
             match self.client.set_data(&self.path, data.clone(), INITIAL_VERSION).await {
-                Ok(_) => return TxnRecord::decode(&self.path, &data)?.decision.ok_or_else(|| self.missing_decision()),
+                Ok(_) => {
+                    return TwoPhaseRecord::decode(&self.path, &data)?.decision.ok_or_else(|| self.missing_decision());
+                }
                 // Retrying is safe: if the write was applied, the retry fails its version check.
                 Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 Err(error) if error.is_bad_version() => return self.read_decision().await,
@@ -132,15 +134,15 @@ impl TxnNode {
 
     /// Commits the transaction unless it is already decided, and returns the decision in effect. Returns `None` if the
     /// votes changed since they were read.
-    async fn commit(&self, record: &TxnRecord) -> Result<Option<Decision>, Error> {
-        let data = TxnRecord { decision: Some(Decision::Committed), ..record.clone() }.encode();
+    async fn commit(&self, record: &TwoPhaseRecord) -> Result<Option<TwoPhaseDecision>, Error> {
+        let data = TwoPhaseRecord { decision: Some(TwoPhaseDecision::Committed), ..record.clone() }.encode();
         loop {
             let votes = record
                 .participants
                 .iter()
                 .fold(self.client.multi(), |multi, name| multi.check(&self.participant_path(name), VOTED_VERSION));
             match votes.set_data(&self.path, data.clone(), INITIAL_VERSION).commit().await {
-                Ok(_) => return Ok(Some(Decision::Committed)),
+                Ok(_) => return Ok(Some(TwoPhaseDecision::Committed)),
                 Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 Err(error) if error.is_bad_version() || error.is_no_node() => {
                     debug!(path = self.path, %error, "commit not applied; rereading the transaction");
@@ -152,7 +154,7 @@ impl TxnNode {
     }
 
     /// Reads the decision, after a version check has shown that the transaction is no longer open.
-    pub(super) async fn read_decision(&self) -> Result<Decision, Error> {
+    pub(super) async fn read_decision(&self) -> Result<TwoPhaseDecision, Error> {
         self.read_latest().await?.record.decision.ok_or_else(|| self.missing_decision())
     }
 
@@ -160,17 +162,21 @@ impl TxnNode {
         Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
     }
 
-    fn tally(&self, record: &TxnRecord, children: &ChildrenCache) -> Result<VoteTally, Error> {
+    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> Result<VoteTally, Error> {
         let mut missing = Vec::new();
         for name in &record.participants {
             let Some((_, data, stat)) = children.children().find(|(child, ..)| child == name) else {
                 return Ok(VoteTally::No(format!("the znode of participant {name} is missing")));
             };
-            match Vote::decode(&self.participant_path(name), data)? {
-                Some((Vote::Yes, _)) if stat.version == VOTED_VERSION => {}
-                Some((Vote::Yes, _)) => return Ok(VoteTally::No(format!("the vote of {name} was tampered with"))),
-                Some((Vote::No, reason)) if reason.is_empty() => return Ok(VoteTally::No(format!("{name} voted no"))),
-                Some((Vote::No, reason)) => return Ok(VoteTally::No(format!("{name}: {reason}"))),
+            match TwoPhaseVote::decode(&self.participant_path(name), data)? {
+                Some((TwoPhaseVote::Yes, _)) if stat.version == VOTED_VERSION => {}
+                Some((TwoPhaseVote::Yes, _)) => {
+                    return Ok(VoteTally::No(format!("the vote of {name} was tampered with")));
+                }
+                Some((TwoPhaseVote::No, reason)) if reason.is_empty() => {
+                    return Ok(VoteTally::No(format!("{name} voted no")));
+                }
+                Some((TwoPhaseVote::No, reason)) => return Ok(VoteTally::No(format!("{name}: {reason}"))),
                 None => missing.push(name.clone()),
             }
         }
@@ -184,7 +190,7 @@ impl TxnNode {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the transaction is undecided.
-    pub(super) async fn acknowledge(&self, scope: AckScope<'_>) -> Result<Option<TxnState>, Error> {
+    pub(super) async fn acknowledge(&self, scope: AckScope<'_>) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {
                 Err(Error::Client(error)) if error.is_no_node() => return Ok(None),
@@ -223,7 +229,7 @@ impl TxnNode {
     }
 
     /// Returns the participants that have not acknowledged, with the versions of their znodes.
-    async fn unacknowledged<'a>(&self, record: &'a TxnRecord) -> Result<Vec<(&'a String, i32)>, Error> {
+    async fn unacknowledged<'a>(&self, record: &'a TwoPhaseRecord) -> Result<Vec<(&'a String, i32)>, Error> {
         // Pipeline the reads so that they share one round trip.
         let read_stat = |name: &String| self.client.exists(&self.participant_path(name));
         let reads: Vec<_> = record.participants.iter().map(|name| (name, read_stat(name))).collect();
@@ -235,10 +241,10 @@ impl TxnNode {
     }
 
     /// Returns a participant's vote and reason, or `None` if it has not voted or has already acknowledged.
-    pub(super) async fn vote_of(&self, name: &str) -> Result<Option<(Vote, String)>, Error> {
+    pub(super) async fn vote_of(&self, name: &str) -> Result<Option<(TwoPhaseVote, String)>, Error> {
         let path = self.participant_path(name);
         match until_answered(|| self.client.get_data(&path)).await {
-            Ok((data, _)) => Vote::decode(&path, &data),
+            Ok((data, _)) => TwoPhaseVote::decode(&path, &data),
             Err(error) if error.is_no_node() => Ok(None),
             Err(error) => Err(error.into()),
         }

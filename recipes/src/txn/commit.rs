@@ -13,7 +13,7 @@ use crate::common::random;
 use crate::common::retry::{self, until_answered};
 
 /// Commits transactions through one client. `witnesses` is the directory of the witness znodes.
-pub(super) struct Committer<'a> {
+pub(super) struct TxnCommitter<'a> {
     pub(super) client: &'a Client,
     pub(super) witnesses: &'a str,
 }
@@ -25,26 +25,26 @@ pub(super) enum CommitOutcome {
     Conflict(String),
 }
 
-impl Committer<'_> {
+impl TxnCommitter<'_> {
     /// Applies the transaction's writes, provided that its reads are still valid.
-    pub(super) async fn commit(&self, log: ReadWriteSet) -> Result<CommitOutcome, Error> {
-        if log.writes.is_empty() {
-            return self.validate(log).await;
+    pub(super) async fn commit(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+        if rw_set.writes.is_empty() {
+            return self.validate(rw_set).await;
         }
         let mut present = BTreeMap::new();
-        for path in plan::blind_writes(&log) {
+        for path in plan::blind_writes(&rw_set) {
             present.insert(path.clone(), until_answered(|| self.client.exists(path)).await?.is_some());
         }
-        let plan = plan::plan(&log, &present);
+        let plan = plan::plan(&rw_set, &present);
         if plan.is_empty() { Ok(CommitOutcome::Committed) } else { self.apply(&plan).await }
     }
 
     /// Checks that the transaction's reads form a consistent snapshot.
-    pub(super) async fn validate(&self, log: ReadWriteSet) -> Result<CommitOutcome, Error> {
-        if log.reads.len() < 2 {
+    pub(super) async fn validate(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+        if rw_set.reads.len() < 2 {
             return Ok(CommitOutcome::Committed);
         }
-        let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..log }, &BTreeMap::new());
+        let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..rw_set }, &BTreeMap::new());
         // The multi has no net effect, so it is safe to retry.
         match until_answered(|| plan::append_to(&plan, self.client.multi()).commit()).await {
             Ok(_) => Ok(CommitOutcome::Committed),

@@ -1,11 +1,11 @@
 //! Optimistic transactions: a closure reads and writes several znodes, and is retried on conflict.
 //!
 //! ```
-//! use menagerie_recipes::{Error, Txn};
+//! use menagerie_recipes::{Error, TxnRunner};
 //! # use menagerie_core::wire::CreateMode;
 //! # menagerie_recipes::testing::doc_example(async |client| {
 //! # client.create("/alice", "100", CreateMode::Persistent).await?;
-//! let balance = Txn::new().run(|t| async move {
+//! let balance = TxnRunner::new().run(|t| async move {
 //!     let from: i64 = t.get("/alice").await?.unwrap_or(0);
 //!     let to: i64 = t.get("/bob").await?.unwrap_or(0);
 //!     t.set("/alice", &(from - 10))?;
@@ -23,7 +23,7 @@
 //! # Guarantees
 //!
 //! A transaction is atomic and serializable. It commits only if no znode that it read has changed, and no znode that it
-//! found missing has been created. Otherwise the closure runs again, up to [`Txn::attempts`] times in total.
+//! found missing has been created. Otherwise the closure runs again, up to [`TxnRunner::attempts`] times in total.
 //!
 //! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
 //! consistent snapshot.
@@ -41,8 +41,8 @@
 //!
 //! # Znode layout
 //!
-//! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless [`Txn::witnesses`] sets
-//! another directory. A session keeps as many witnesses as its peak number of concurrent commits.
+//! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless [`TxnRunner::witnesses`]
+//! sets another directory. A session keeps as many witnesses as its peak number of concurrent commits.
 //!
 //! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
 //! was read as missing. This fires the child watches on its parent.
@@ -74,9 +74,9 @@ use tracing::{Instrument, debug, debug_span};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::session::ambient::{self, on_client};
-use commit::{CommitOutcome, Committer};
+use commit::{CommitOutcome, TxnCommitter};
 
-pub use transaction::Transaction;
+pub use transaction::TxnContext;
 
 /// The default maximum number of times that the closure runs.
 const DEFAULT_ATTEMPTS: usize = 50;
@@ -86,29 +86,29 @@ const DEFAULT_WITNESS_DIR: &str = "/txn-witnesses";
 
 /// A reusable runner for transactions, with options.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](Txn::on) sets another one.
+/// Uses the [ambient client](crate::ambient) unless [`on`](TxnRunner::on) sets another one.
 ///
 /// ```
-/// use menagerie_recipes::txn::Txn;
+/// use menagerie_recipes::txn::TxnRunner;
 /// # use menagerie_recipes::Error;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// let transactions = Txn::new().on(&client).attempts(10);
+/// let transactions = TxnRunner::new().on(&client).attempts(10);
 /// transactions.run(|t| async move { t.write("/greeting", "hello") }).await?;
 /// assert_eq!(client.get_data("/greeting").await?.0, "hello");
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "this does nothing until `run` is awaited"]
-pub struct Txn {
+pub struct TxnRunner {
     client: Option<Client>,
     attempts: usize,
     witnesses: String,
 }
 
-impl Txn {
+impl TxnRunner {
     /// Creates a runner with the default options.
     pub fn new() -> Self {
-        Txn { client: None, attempts: DEFAULT_ATTEMPTS, witnesses: DEFAULT_WITNESS_DIR.to_owned() }
+        TxnRunner { client: None, attempts: DEFAULT_ATTEMPTS, witnesses: DEFAULT_WITNESS_DIR.to_owned() }
     }
 
     on_client!(client);
@@ -138,16 +138,16 @@ impl Txn {
     ///
     /// # Cancel safety
     /// Dropping the future abandons the transaction. If the commit was already sent, it may still be applied.
-    pub async fn run<R, E, W>(&self, mut work: impl FnMut(Transaction) -> W) -> Result<R, E>
+    pub async fn run<R, E, W>(&self, mut work: impl FnMut(TxnContext) -> W) -> Result<R, E>
     where
         W: Future<Output = Result<R, E>>,
         E: From<Error>,
     {
         let client = ambient::resolve(self.client.clone(), &self.witnesses).await?;
-        let committer = Committer { client: &client, witnesses: &self.witnesses };
+        let committer = TxnCommitter { client: &client, witnesses: &self.witnesses };
         let mut attempt = 0;
         loop {
-            let transaction = Transaction::begin(&client, attempt > 0);
+            let transaction = TxnContext::begin(&client, attempt > 0);
             let result = work(transaction.clone()).instrument(debug_span!("txn.attempt", attempt)).await;
             let outcome = match &result {
                 Ok(_) => committer.commit(transaction.end()).await?,
@@ -164,9 +164,9 @@ impl Txn {
     }
 }
 
-impl Default for Txn {
+impl Default for TxnRunner {
     fn default() -> Self {
-        Txn::new()
+        TxnRunner::new()
     }
 }
 

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use menagerie_core::client::{Multi, Version};
+use menagerie_core::client::{MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 
-use super::transaction::{BufferedWrite, ReadResult, ReadWriteSet};
+use super::transaction::{BufferedWrite, ReadWriteSet, RecordedRead};
 
 /// One operation of a commit's multi.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,33 +26,33 @@ pub(super) enum CommitOp {
 pub(super) type CommitPlan = Vec<(String, CommitOp)>;
 
 /// Returns the paths that were written but not read. Their existence determines which operation is needed.
-pub(super) fn blind_writes(log: &ReadWriteSet) -> impl Iterator<Item = &String> {
-    log.writes.keys().filter(|path| !log.reads.contains_key(*path))
+pub(super) fn blind_writes(rw_set: &ReadWriteSet) -> impl Iterator<Item = &String> {
+    rw_set.writes.keys().filter(|path| !rw_set.reads.contains_key(*path))
 }
 
 /// Builds the operations of a commit. `present` says whether each path from `blind_writes` exists.
-pub(super) fn plan(log: &ReadWriteSet, present: &BTreeMap<String, bool>) -> CommitPlan {
+pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> CommitPlan {
     let (mut checks, mut sets, mut deletes, mut creates) =
         (CommitPlan::new(), CommitPlan::new(), CommitPlan::new(), CommitPlan::new());
     let mut absent = BTreeSet::new();
-    let paths: BTreeSet<_> = log.reads.keys().chain(log.writes.keys()).collect();
+    let paths: BTreeSet<_> = rw_set.reads.keys().chain(rw_set.writes.keys()).collect();
     for path in paths {
-        let version = match log.reads.get(path) {
-            Some(ReadResult::Present { version, .. }) => Some(Version::Is(*version)),
-            Some(ReadResult::Absent { highest }) => {
+        let version = match rw_set.reads.get(path) {
+            Some(RecordedRead::Present { version, .. }) => Some(Version::Is(*version)),
+            Some(RecordedRead::Absent { highest }) => {
                 absent.insert(highest);
                 None
             }
             None => present.get(path).copied().unwrap_or(false).then_some(Version::Any),
         };
-        let (list, op) = match (log.writes.get(path), version) {
+        let (list, op) = match (rw_set.writes.get(path), version) {
             (Some(BufferedWrite::Put(data)), Some(version)) => (&mut sets, CommitOp::Set(data.clone(), version)),
             (Some(BufferedWrite::Put(data)), None) => (&mut creates, CommitOp::Create(data.clone())),
             (Some(BufferedWrite::Delete), Some(version)) => (&mut deletes, CommitOp::Delete(version)),
             // A check treats version -1 as "any version". Rewrite the data instead, which advances the version and
             // makes concurrent readers retry.
-            (None, Some(version @ Version::Is(-1))) => match log.reads.get(path) {
-                Some(ReadResult::Present { data, .. }) => (&mut sets, CommitOp::Set(data.clone(), version)),
+            (None, Some(version @ Version::Is(-1))) => match rw_set.reads.get(path) {
+                Some(RecordedRead::Present { data, .. }) => (&mut sets, CommitOp::Set(data.clone(), version)),
                 _ => continue,
             },
             (None, Some(Version::Is(version))) => (&mut checks, CommitOp::Check(version)),
@@ -70,7 +70,7 @@ pub(super) fn plan(log: &ReadWriteSet, present: &BTreeMap<String, bool>) -> Comm
 }
 
 /// Appends the plan's operations to `multi`.
-pub(super) fn append_to(plan: &CommitPlan, multi: Multi) -> Multi {
+pub(super) fn append_to(plan: &CommitPlan, multi: MultiBuilder) -> MultiBuilder {
     plan.iter().fold(multi, |multi, (path, op)| match op {
         CommitOp::Check(version) => multi.check(path, Version::Is(*version)),
         CommitOp::Set(data, version) => multi.set_data(path, data.clone(), *version),
@@ -96,19 +96,19 @@ pub(super) fn is_conflict(op: &CommitOp, code: ErrorCode) -> bool {
 mod tests {
     use super::*;
 
-    fn present(version: i32) -> ReadResult {
-        ReadResult::Present { data: Bytes::new(), version }
+    fn present(version: i32) -> RecordedRead {
+        RecordedRead::Present { data: Bytes::new(), version }
     }
 
-    fn absent(highest: &str) -> ReadResult {
-        ReadResult::Absent { highest: highest.to_owned() }
+    fn absent(highest: &str) -> RecordedRead {
+        RecordedRead::Absent { highest: highest.to_owned() }
     }
 
     fn put(data: &'static str) -> BufferedWrite {
         BufferedWrite::Put(data.into())
     }
 
-    fn log(reads: &[(&str, ReadResult)], writes: &[(&str, BufferedWrite)]) -> ReadWriteSet {
+    fn rw_set(reads: &[(&str, RecordedRead)], writes: &[(&str, BufferedWrite)]) -> ReadWriteSet {
         let own = |path: &&str| (*path).to_owned();
         ReadWriteSet {
             reads: reads.iter().map(|(path, seen)| (own(path), seen.clone())).collect(),
@@ -116,9 +116,9 @@ mod tests {
         }
     }
 
-    fn planned(log: &ReadWriteSet, existing: &[&str]) -> Vec<(String, CommitOp)> {
+    fn planned(rw_set: &ReadWriteSet, existing: &[&str]) -> Vec<(String, CommitOp)> {
         let existing = existing.iter().map(|path| ((*path).to_owned(), true)).collect();
-        plan(log, &existing)
+        plan(rw_set, &existing)
     }
 
     fn op(path: &str, op: CommitOp) -> (String, CommitOp) {
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn each_read_is_validated_by_the_operation_on_its_path() {
-        let log = log(
+        let rw_set = rw_set(
             &[("/read", present(3)), ("/set", present(4)), ("/gone", present(5)), ("/new", absent("/new"))],
             &[("/set", put("s")), ("/gone", BufferedWrite::Delete), ("/new", put("n"))],
         );
@@ -137,12 +137,12 @@ mod tests {
             op("/gone", CommitOp::Delete(Version::Is(5))),
             op("/new", CommitOp::Create("n".into())),
         ];
-        assert_eq!(planned(&log, &[]), expected);
+        assert_eq!(planned(&rw_set, &[]), expected);
     }
 
     #[test]
     fn parents_are_created_first_and_deleted_last() {
-        let made = log(
+        let made = rw_set(
             &[],
             &[("/a", put("")), ("/a/b", put("")), ("/x", BufferedWrite::Delete), ("/x/y", BufferedWrite::Delete)],
         );
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn absence_is_probed_at_highest_missing_ancestor_unless_created() {
-        let read = log(&[("/a/b/c", absent("/a/b")), ("/a/b/d", absent("/a/b"))], &[("/x", put(""))]);
+        let read = rw_set(&[("/a/b/c", absent("/a/b")), ("/a/b/d", absent("/a/b"))], &[("/x", put(""))]);
         let expected = [
             op("/a/b", CommitOp::ProbeCreate),
             op("/a/b", CommitOp::ProbeDelete),
@@ -164,7 +164,7 @@ mod tests {
         let mut steps = planned(&read, &["/x"]);
         steps.sort_by_key(|(path, _)| path.clone());
         assert_eq!(steps, expected);
-        let filled = log(&[("/a/b/c", absent("/a/b"))], &[("/a/b", put("")), ("/a/b/c", put(""))]);
+        let filled = rw_set(&[("/a/b/c", absent("/a/b"))], &[("/a/b", put("")), ("/a/b/c", put(""))]);
         assert_eq!(
             planned(&filled, &[]),
             [op("/a/b", CommitOp::Create(Bytes::new())), op("/a/b/c", CommitOp::Create(Bytes::new()))]

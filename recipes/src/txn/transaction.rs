@@ -22,40 +22,40 @@ use crate::common::retry::until_answered;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, txn::{Transaction, Txn}};
-/// let increment = |t: Transaction| async move {
+/// use menagerie_recipes::{Error, txn::{TxnContext, TxnRunner}};
+/// let increment = |t: TxnContext| async move {
 ///     let visits = t.get::<u32>("/visits").await?.unwrap_or(0) + 1;
 ///     t.set("/visits", &visits)?;
 ///     Ok::<_, Error>(visits)
 /// };
-/// assert_eq!(Txn::new().on(&client).run(increment).await?, 1);
+/// assert_eq!(TxnRunner::new().on(&client).run(increment).await?, 1);
 /// # Ok(()) });
 /// ```
 #[derive(Clone)]
-pub struct Transaction {
+pub struct TxnContext {
     client: Client,
     /// Whether an earlier attempt had a conflict. Reads then sync first, because the connected server may not have
     /// applied the conflicting write yet.
     is_retry: bool,
-    state: Arc<Mutex<TransactionState>>,
+    state: Arc<Mutex<TxnContextState>>,
 }
 
 #[derive(Debug, Default)]
-struct TransactionState {
-    log: ReadWriteSet,
+struct TxnContextState {
+    rw_set: ReadWriteSet,
     has_ended: bool,
 }
 
 /// The reads and buffered writes of a transaction, keyed by path.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReadWriteSet {
-    pub(super) reads: BTreeMap<String, ReadResult>,
+    pub(super) reads: BTreeMap<String, RecordedRead>,
     pub(super) writes: BTreeMap<String, BufferedWrite>,
 }
 
 /// The result of reading one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ReadResult {
+pub(super) enum RecordedRead {
     Present {
         data: Bytes,
         version: i32,
@@ -72,15 +72,15 @@ pub(super) enum BufferedWrite {
     Delete,
 }
 
-impl Transaction {
+impl TxnContext {
     pub(super) fn begin(client: &Client, is_retry: bool) -> Self {
-        Transaction { client: client.clone(), is_retry, state: Arc::default() }
+        TxnContext { client: client.clone(), is_retry, state: Arc::default() }
     }
 
     pub(super) fn end(&self) -> ReadWriteSet {
         let mut state = self.state();
         state.has_ended = true;
-        std::mem::take(&mut state.log)
+        std::mem::take(&mut state.rw_set)
     }
 
     /// Returns the data of the znode at `path`, or `None` if it does not exist.
@@ -89,7 +89,7 @@ impl Transaction {
     /// Returns [`Error::Client`] if the server rejects the read, for example with `NOAUTH`.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Error> {
         check_path(path)?;
-        if let Some(CachedData(data)) = self.active_state()?.log.cached(path) {
+        if let Some(TxnCachedData(data)) = self.active_state()?.rw_set.cached(path) {
             return Ok(data);
         }
         if self.is_retry {
@@ -98,14 +98,14 @@ impl Transaction {
         let seen = self.fetch(path).await?;
         // A clone may have read the same path concurrently. Keep the first result, so that both see the same data.
         let mut state = self.active_state()?;
-        let seen = state.log.reads.entry(path.to_owned()).or_insert(seen);
+        let seen = state.rw_set.reads.entry(path.to_owned()).or_insert(seen);
         Ok(seen.data())
     }
 
     /// Reads the znode at `path` and decodes it with `codec`. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Error::Payload`] if decoding fails, or an error of [`Transaction::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`TxnContext::read`].
     pub async fn get_as<T>(&self, codec: &(impl Codec<T> + Sync), path: &str) -> Result<Option<T>, Error> {
         let data = self.read(path).await?;
         let decode = |data| codec.decode(&data).map_err(|source| Error::payload(path, source));
@@ -115,7 +115,7 @@ impl Transaction {
     /// Reads the znode at `path` and decodes it as JSON. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Error::Payload`] if decoding fails, or an error of [`Transaction::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`TxnContext::read`].
     #[cfg(feature = "json")]
     pub async fn get<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
         self.get_as(&crate::common::codec::Json, path).await
@@ -132,7 +132,7 @@ impl Transaction {
         self.record(path, BufferedWrite::Put(data.into()))
     }
 
-    /// Like [`Transaction::write`], but encodes `value` with `codec`.
+    /// Like [`TxnContext::write`], but encodes `value` with `codec`.
     ///
     /// # Errors
     /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
@@ -140,7 +140,7 @@ impl Transaction {
         self.write(path, codec.encode(value).map_err(|source| Error::payload(path, source))?)
     }
 
-    /// Like [`Transaction::write`], but encodes `value` as JSON.
+    /// Like [`TxnContext::write`], but encodes `value` as JSON.
     ///
     /// # Errors
     /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
@@ -159,13 +159,13 @@ impl Transaction {
 
     fn record(&self, path: &str, write: BufferedWrite) -> Result<(), Error> {
         check_path(path)?;
-        self.active_state()?.log.writes.insert(path.to_owned(), write);
+        self.active_state()?.rw_set.writes.insert(path.to_owned(), write);
         Ok(())
     }
 
-    async fn fetch(&self, path: &str) -> Result<ReadResult, Error> {
+    async fn fetch(&self, path: &str) -> Result<RecordedRead, Error> {
         match until_answered(|| self.client.get_data(path)).await {
-            Ok((data, stat)) => return Ok(ReadResult::Present { data, version: stat.version }),
+            Ok((data, stat)) => return Ok(RecordedRead::Present { data, version: stat.version }),
             Err(error) if !error.is_no_node() => return Err(error.into()),
             Err(_) => {}
         }
@@ -174,47 +174,47 @@ impl Transaction {
         while highest != "/" && until_answered(|| self.client.exists(path::parent(highest))).await?.is_none() {
             highest = path::parent(highest);
         }
-        Ok(ReadResult::Absent { highest: highest.to_owned() })
+        Ok(RecordedRead::Absent { highest: highest.to_owned() })
     }
 
-    fn active_state(&self) -> Result<MutexGuard<'_, TransactionState>, Error> {
+    fn active_state(&self) -> Result<MutexGuard<'_, TxnContextState>, Error> {
         let state = self.state();
         if state.has_ended { Err(Error::Invalid("the transaction has already ended".to_owned())) } else { Ok(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, TransactionState> {
+    fn state(&self) -> MutexGuard<'_, TxnContextState> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The transaction's view of a path: its data, or `None` if the znode is absent.
-struct CachedData(Option<Bytes>);
+struct TxnCachedData(Option<Bytes>);
 
 impl ReadWriteSet {
     /// Returns the buffered write or the earlier read of `path`, if there is one.
-    fn cached(&self, path: &str) -> Option<CachedData> {
+    fn cached(&self, path: &str) -> Option<TxnCachedData> {
         let written = self.writes.get(path).map(|write| match write {
             BufferedWrite::Put(data) => Some(data.clone()),
             BufferedWrite::Delete => None,
         });
-        written.or_else(|| self.reads.get(path).map(ReadResult::data)).map(CachedData)
+        written.or_else(|| self.reads.get(path).map(RecordedRead::data)).map(TxnCachedData)
     }
 }
 
-impl ReadResult {
+impl RecordedRead {
     fn data(&self) -> Option<Bytes> {
         match self {
-            ReadResult::Present { data, .. } => Some(data.clone()),
-            ReadResult::Absent { .. } => None,
+            RecordedRead::Present { data, .. } => Some(data.clone()),
+            RecordedRead::Absent { .. } => None,
         }
     }
 }
 
-impl fmt::Debug for Transaction {
+impl fmt::Debug for TxnContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state();
-        let (reads, writes) = (state.log.reads.keys(), state.log.writes.keys());
-        f.debug_struct("Transaction").field("read", &reads).field("written", &writes).finish_non_exhaustive()
+        let (reads, writes) = (state.rw_set.reads.keys(), state.rw_set.writes.keys());
+        f.debug_struct("TxnContext").field("read", &reads).field("written", &writes).finish_non_exhaustive()
     }
 }

@@ -12,8 +12,8 @@ use menagerie_core::wire::{CreateMode, path};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::parents::{self, ParentPolicy};
 
 /// A witness znode, used by one commit at a time.
 ///
@@ -22,25 +22,25 @@ use crate::reliable_write::parents::{self, Parents};
 pub(super) struct CommitWitness {
     node: WitnessNode,
     pool: Arc<WitnessPool>,
-    key: PoolKey,
+    key: WitnessPoolKey,
 }
 
 #[derive(Debug)]
 struct WitnessNode {
     path: String,
     version: i32,
-    cleanup: Cleanup,
+    cleanup: CleanupGuard,
 }
 
 /// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
 /// pool.
-type PoolKey = (String, String);
+type WitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct WitnessPool(Mutex<PoolMap>);
+struct WitnessPool(Mutex<WitnessMap>);
 
-type PoolMap = BTreeMap<PoolKey, Vec<WitnessNode>>;
+type WitnessMap = BTreeMap<WitnessPoolKey, Vec<WitnessNode>>;
 
 impl CommitWitness {
     /// Takes an unused witness from the session's pool, or creates one.
@@ -95,20 +95,20 @@ impl CommitWitness {
 
 async fn create(client: &Client, directory: &str) -> Result<WitnessNode, Error> {
     let path = path::join(directory, &random::guid().to_string());
-    let cleanup = Cleanup::arm(client, CleanupTarget::Unique(path.clone()));
+    let cleanup = CleanupGuard::arm(client, CleanupTarget::Unique(path.clone()));
     loop {
         match client.create(&path, "", CreateMode::Ephemeral).await {
             Ok(_) => break,
             // The name is unique, so an earlier attempt with a lost reply created the znode.
             Err(error) if error.is_node_exists() => break,
-            Err(error) => parents::prepare_create_retry(client, directory, Parents::Container, error).await?,
+            Err(error) => parents::prepare_create_retry(client, directory, ParentPolicy::Container, error).await?,
         }
     }
     Ok(WitnessNode { path, version: 0, cleanup })
 }
 
 impl WitnessPool {
-    fn lock(&self) -> MutexGuard<'_, PoolMap> {
+    fn lock(&self) -> MutexGuard<'_, WitnessMap> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -9,8 +9,8 @@ use menagerie_core::wire::CreateMode;
 
 use super::queue::{QueueEntry, WaitQueue};
 use crate::common::error::{Error, LossReason};
-use crate::guard::held::{Held, HoldOptions};
-use crate::reliable_write::parents::Parents;
+use crate::guard::held::{HeldResource, HoldOptions};
+use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::NamingScheme;
 use crate::session::ambient;
 use crate::session::timeout::WaitTimeout;
@@ -18,13 +18,13 @@ use crate::session::timeout::WaitTimeout;
 /// The options for one acquisition.
 #[derive(Debug, Clone)]
 pub(crate) struct AcquireOptions {
-    /// `None` selects the ambient client.
+    /// The client to acquire with. `None` selects the ambient client.
     pub(crate) client: Option<Client>,
     pub(crate) path: String,
     pub(crate) timeout: Option<Duration>,
     pub(crate) payload: Bytes,
-    /// `None` selects the naming scheme's default.
-    pub(crate) parents: Option<Parents>,
+    /// How missing parent znodes are created. `None` selects the naming scheme's default.
+    pub(crate) parents: Option<ParentPolicy>,
     /// When the guard counts as lost, or is released automatically.
     pub(crate) hold_options: HoldOptions,
     /// The create mode of the contender's znode: ephemeral sequential, or persistent sequential for a durable lock.
@@ -52,7 +52,7 @@ impl AcquireOptions {
     }
 
     /// Joins the wait queue and waits until no contender blocks this one.
-    pub(crate) async fn wait(&self, naming: impl NamingScheme + Clone) -> Result<Held, Error> {
+    pub(crate) async fn wait(&self, naming: impl NamingScheme + Clone) -> Result<HeldResource, Error> {
         loop {
             let mut entry = self.enqueue(naming.clone()).await?;
             match entry.wait_turn().await {
@@ -64,7 +64,7 @@ impl AcquireOptions {
     }
 
     /// Acquires the hold if no contender blocks this one. Otherwise leaves the queue and returns `None`.
-    pub(crate) async fn try_now(&self, naming: impl NamingScheme + Clone) -> Result<Option<Held>, Error> {
+    pub(crate) async fn try_now(&self, naming: impl NamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
         let entry = self.enqueue(naming).await?;
         if entry.position().await? == 0 {
             return Ok(Some(entry.into_held(self.hold_options)));
@@ -95,9 +95,9 @@ macro_rules! options {
 
         /// Sets how missing parent znodes are created.
         ///
-        /// Defaults to [`Parents::Container`](crate::Parents::Container), or to
-        /// [`Parents::Persistent`](crate::Parents::Persistent) with Kazoo's naming scheme.
-        pub fn parents(mut self, parents: crate::reliable_write::parents::Parents) -> Self {
+        /// Defaults to [`ParentPolicy::Container`](crate::ParentPolicy::Container), or to
+        /// [`ParentPolicy::Persistent`](crate::ParentPolicy::Persistent) with Kazoo's naming scheme.
+        pub fn parents(mut self, parents: crate::reliable_write::parents::ParentPolicy) -> Self {
             self.options.parents = Some(parents);
             self
         }
@@ -120,7 +120,7 @@ macro_rules! options {
         }
 
         /// Releases the guard automatically once `time` has passed since a [revocation
-        /// request](crate::Held::revocation) was received.
+        /// request](crate::HeldResource::revocation) was received.
         ///
         /// The guard is notified first, with [`LossReason::Revoked`](crate::LossReason::Revoked), and then its znode is
         /// deleted. Without this option, revocation requests are only advisory.

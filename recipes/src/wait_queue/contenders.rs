@@ -33,16 +33,16 @@ use crate::reliable_write::protected::NamingScheme;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Contender {
+pub struct ContenderInfo {
     /// The path of the contender's znode.
     pub path: String,
-    /// The id of the contender's session, or 0 for a [durable](crate::lock::Acquire::durable) lock.
+    /// The id of the contender's session, or 0 for a [durable](crate::lock::LockBuilder::durable) lock.
     pub session: i64,
     /// The data that the contender set with `payload`. For an election, this is the candidate's id.
     pub payload: Bytes,
-    /// The pending revocation request, if any. See [`Held::revocation`](crate::Held::revocation).
+    /// The pending revocation request, if any. See [`HeldResource::revocation`](crate::HeldResource::revocation).
     pub revocation: Option<RevocationRequest>,
-    /// The owner's name, for a durable lock. See [`Acquire::durable`](crate::lock::Acquire::durable).
+    /// The owner's name, for a durable lock. See [`LockBuilder::durable`](crate::lock::LockBuilder::durable).
     pub owner: Option<String>,
     /// The fencing token that the contender has, or will have once it becomes the holder.
     pub token: FencingToken,
@@ -51,22 +51,26 @@ pub struct Contender {
 }
 
 /// Lists the contenders under `directory` in queue order. Returns an empty list if the znode does not exist.
-pub(crate) async fn list(client: &Client, directory: &str, naming: &dyn NamingScheme) -> Result<Vec<Contender>, Error> {
+pub(crate) async fn list(
+    client: &Client,
+    directory: &str,
+    naming: &dyn NamingScheme,
+) -> Result<Vec<ContenderInfo>, Error> {
     let names = children_or_empty(client, directory).await?;
     read_contenders(client, directory, naming, names).await
 }
 
 /// Returns a stream that yields the contender list now and whenever a contender joins or leaves. It ends after its
 /// first error.
-pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl NamingScheme) -> Contenders {
-    let start = ContenderWatch { client, directory, naming: Box::new(naming), watch: None, last: None };
-    let steps = stream::try_unfold(start, async |mut state| Ok(Some((state.step().await?, state))));
-    Contenders { steps: Box::pin(steps) }
+pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl NamingScheme) -> ContenderStream {
+    let start = ContenderStreamState { client, directory, naming: Box::new(naming), watch: None, last: None };
+    let lists = stream::try_unfold(start, async |mut state| Ok(Some((state.step().await?, state))));
+    ContenderStream { lists: Box::pin(lists) }
 }
 
 /// A stream that yields the full contender list, in queue order, first immediately and then after each change.
 ///
-/// Returned by [`Lock::watch_contenders`](crate::Lock::watch_contenders),
+/// Returned by methods such as [`Lock::watch_contenders`](crate::Lock::watch_contenders),
 /// [`Election::watch_candidates`](crate::Election::watch_candidates) and
 /// [`Semaphore::watch_holders`](crate::Semaphore::watch_holders).
 ///
@@ -77,46 +81,46 @@ pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl N
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::{Contenders, Lock};
+/// use menagerie_recipes::{ContenderStream, Lock};
 /// let lock = Lock::at("/lock").on(&client);
 /// let guard = lock.acquire().payload("host-7").await?;
-/// let mut updates: Contenders = lock.watch_contenders().await?;
+/// let mut updates: ContenderStream = lock.watch_contenders().await?;
 /// assert_eq!(updates.try_next().await?.ok_or("stream ended")?[0].payload, "host-7");
 /// guard.release().await?;
 /// assert!(updates.try_next().await?.ok_or("stream ended")?.is_empty());
 /// # Ok(()) });
 /// ```
 #[must_use = "a stream does nothing unless it is polled"]
-pub struct Contenders {
-    steps: Pin<Box<dyn Stream<Item = Result<Vec<Contender>, Error>> + Send>>,
+pub struct ContenderStream {
+    lists: Pin<Box<dyn Stream<Item = Result<Vec<ContenderInfo>, Error>> + Send>>,
 }
 
-impl Stream for Contenders {
-    type Item = Result<Vec<Contender>, Error>;
+impl Stream for ContenderStream {
+    type Item = Result<Vec<ContenderInfo>, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.steps.as_mut().poll_next(context)
+        self.lists.as_mut().poll_next(context)
     }
 }
 
-impl fmt::Debug for Contenders {
+impl fmt::Debug for ContenderStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Contenders").finish_non_exhaustive()
+        f.debug_struct("ContenderStream").finish_non_exhaustive()
     }
 }
 
-struct ContenderWatch {
+struct ContenderStreamState {
     client: Client,
     directory: String,
     naming: Box<dyn NamingScheme>,
-    /// Fires when the last listing is stale.
+    /// The watch set by the last listing, which fires when that listing becomes stale.
     watch: Option<OneshotWatch>,
-    last: Option<Vec<Contender>>,
+    last: Option<Vec<ContenderInfo>>,
 }
 
-impl ContenderWatch {
+impl ContenderStreamState {
     /// Waits until the contender list differs from the last one returned, and returns it.
-    async fn step(&mut self) -> Result<Vec<Contender>, Error> {
+    async fn step(&mut self) -> Result<Vec<ContenderInfo>, Error> {
         loop {
             if let Some(watch) = self.watch.take() {
                 watch.changed().await;
@@ -150,7 +154,7 @@ async fn read_contenders(
     directory: &str,
     naming: &dyn NamingScheme,
     names: Vec<String>,
-) -> Result<Vec<Contender>, Error> {
+) -> Result<Vec<ContenderInfo>, Error> {
     let queue = sorted_contenders(client, naming, directory, names).await?;
     // Send all reads before awaiting any, so that they share one round trip.
     let reads: Vec<_> =
@@ -161,7 +165,7 @@ async fn read_contenders(
             Ok((data, stat)) => {
                 let (header, body) = OwnerHeader::decode(&data);
                 let (payload, revocation) = revocation_request::split(&body);
-                found.push(Contender {
+                found.push(ContenderInfo {
                     path,
                     session: stat.ephemeral_owner,
                     payload,

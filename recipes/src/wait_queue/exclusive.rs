@@ -10,11 +10,11 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
-use crate::guard::held::{Held, HoldOptions};
+use crate::guard::held::{HeldResource, HoldOptions};
 use crate::guard::monitor::{OwnedNode, watch_node};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
 use crate::reliable_write::mark;
-use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::is_owner;
 
 /// The parameters for claiming a single ephemeral znode.
@@ -23,7 +23,7 @@ pub(crate) struct ExclusiveClaim {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) payload: Bytes,
-    pub(crate) parents: Parents,
+    pub(crate) parents: ParentPolicy,
     /// The path of a persistent znode that receives the claim's data in the same multi, so that its version counts the
     /// successful claims.
     pub(crate) counter_path: Option<String>,
@@ -31,7 +31,7 @@ pub(crate) struct ExclusiveClaim {
 
 /// The result of a successful claim.
 pub(crate) struct AcquiredClaim {
-    pub(crate) held: Held,
+    pub(crate) held: HeldResource,
     /// The znode's data: the payload, a newline, and a GUID that is unique to this claim.
     pub(crate) data: Bytes,
 }
@@ -43,7 +43,7 @@ impl ExclusiveClaim {
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();
         let data = mark::append(&self.payload, &mark);
-        let mut cleanup = Cleanup::arm(&self.client, CleanupTarget::Marked { path: self.path.clone(), mark });
+        let mut cleanup = CleanupGuard::arm(&self.client, CleanupTarget::Marked { path: self.path.clone(), mark });
         let czxid = self.create(&data).await?;
         // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
         // request does.
@@ -51,7 +51,7 @@ impl ExclusiveClaim {
         let node = OwnedNode { path: self.path.clone(), czxid };
         let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());
-        Ok(AcquiredClaim { held: Held::new(self.client.clone(), node, node_loss, cleanup, hold_options), data })
+        Ok(AcquiredClaim { held: HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options), data })
     }
 
     /// Creates the znode, waiting while another client owns it. Returns its czxid.

@@ -3,7 +3,7 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, WaitLabel};
+use menagerie_core::client::{Client, WaitLabelGuard};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
@@ -12,22 +12,22 @@ use crate::common::error::{Error, LossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
-use crate::guard::held::{Held, HoldOptions};
+use crate::guard::held::{HeldResource, HoldOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
-use crate::reliable_write::parents::{self, Parents};
-use crate::reliable_write::protected::{NameKind, Naming, NamingScheme, find, is_owner};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::protected::{ChildNameKind, LockNaming, NamingScheme, find, is_owner};
 use crate::session::timeout::wait_label;
 
 /// The location and settings of a wait queue that a contender can join.
 #[derive(Debug, Clone)]
-pub(crate) struct WaitQueue<N = Naming> {
+pub(crate) struct WaitQueue<N = LockNaming> {
     pub(crate) client: Client,
     pub(crate) directory: String,
     pub(crate) naming: N,
     pub(crate) payload: Bytes,
-    pub(crate) parents: Parents,
+    pub(crate) parents: ParentPolicy,
     /// The recipe name, used as a label in [metrics].
     pub(crate) recipe: &'static str,
 }
@@ -41,11 +41,12 @@ pub(crate) struct QueueEntry {
     node: OwnedNode,
     /// Resolves when the znode is lost. Polled while waiting, and then passed on to the hold.
     node_loss: NodeLossFuture,
-    /// `None` for a reclaimed durable entry, which must stay in the queue if it is dropped before it acquires.
-    cleanup: Option<Cleanup>,
+    /// The guard that deletes the znode on drop. `None` for a reclaimed durable entry, which must stay in the queue if
+    /// it is dropped before it acquires the lock.
+    cleanup: Option<CleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
-    wait_label: WaitLabel,
+    wait_label: WaitLabelGuard,
     /// When the contender started to join the queue.
     since: Instant,
 }
@@ -76,10 +77,10 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
         // Records into the calling recipe's span, if that span declares the field.
         Span::current().record("guid", tracing::field::display(guid));
         let target = CleanupTarget::Prefixed { directory: self.directory.clone(), prefix: prefix.clone() };
-        let mut cleanup = Cleanup::arm_for(&self.client, mode, target);
+        let mut cleanup = CleanupGuard::arm_for(&self.client, mode, target);
         let node = self.create(&prefix, mode, &mut cleanup).await?;
         cleanup.retarget(CleanupTarget::Unique(node.path.clone()));
-        if let NameKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
+        if let ChildNameKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
             Span::current().record("seq", tracing::field::display(sequence));
         }
         debug!(path = node.path, czxid = node.czxid.0, "enqueued");
@@ -100,7 +101,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
                     if revocation_request::split(&data).0 == self.payload
                         && is_owner(&self.client.downgrade(), &stat) =>
                 {
-                    let cleanup = Cleanup::arm(&self.client, CleanupTarget::Unique(path.clone()));
+                    let cleanup = CleanupGuard::arm(&self.client, CleanupTarget::Unique(path.clone()));
                     debug!(path, czxid = stat.czxid.0, "resumed");
                     return Ok(Some(self.new_entry(OwnedNode { path, czxid: stat.czxid }, cleanup)));
                 }
@@ -111,12 +112,12 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
         Ok(None)
     }
 
-    fn new_entry(&self, node: OwnedNode, cleanup: Cleanup) -> QueueEntry {
+    fn new_entry(&self, node: OwnedNode, cleanup: CleanupGuard) -> QueueEntry {
         let node_loss = watch_node_lazily(&self.client, &node);
         QueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
     }
 
-    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut Cleanup) -> Result<OwnedNode, Error> {
+    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut CleanupGuard) -> Result<OwnedNode, Error> {
         let path_prefix = path::join(&self.directory, prefix);
         let mut may_exist = false;
         loop {
@@ -148,7 +149,7 @@ impl QueueEntry {
     pub(crate) fn new(
         client: Client,
         naming: impl NamingScheme,
-        (node, node_loss, cleanup): (OwnedNode, NodeLossFuture, Option<Cleanup>),
+        (node, node_loss, cleanup): (OwnedNode, NodeLossFuture, Option<CleanupGuard>),
         recipe: &'static str,
     ) -> Self {
         let directory = path::parent(&node.path).to_owned();
@@ -213,11 +214,11 @@ impl QueueEntry {
     }
 
     /// Converts the entry into a hold. Call this only when no contender blocks it.
-    pub(crate) fn into_held(self, hold_options: HoldOptions) -> Held {
+    pub(crate) fn into_held(self, hold_options: HoldOptions) -> HeldResource {
         metrics::record_wait(self.recipe, self.since.elapsed());
         drop(self.wait_label);
         let cleanup = self.cleanup.unwrap_or_else(|| durable_cleanup(&self.client, &self.node));
-        Held::new(self.client, self.node, self.node_loss, cleanup, hold_options)
+        HeldResource::new(self.client, self.node, self.node_loss, cleanup, hold_options)
     }
 
     /// Leaves the queue, and waits until the znode is deleted.
@@ -252,17 +253,17 @@ impl QueueEntry {
     }
 
     async fn ahead(&self) -> Result<Predecessors, Error> {
-        let node_loss = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+        let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
         let names = match until_answered(|| self.client.get_children(&self.directory)).await {
             Ok(names) => names,
             // If the parent is missing, this entry's znode is gone too.
-            Err(error) if error.is_no_node() => return Err(node_loss()),
+            Err(error) if error.is_no_node() => return Err(deleted_error()),
             Err(error) => return Err(error.into()),
         };
         let queue = sorted_contenders(&self.client, self.naming.as_ref(), &self.directory, names).await?;
         metrics::queue_length(self.recipe, queue.len());
         let own = path::name(&self.node.path);
-        let index = queue.iter().position(|name| name == own).ok_or_else(node_loss)?;
+        let index = queue.iter().position(|name| name == own).ok_or_else(deleted_error)?;
         let before = queue.into_iter().take(index).enumerate();
         let nearest = before.filter(|(_, name)| self.naming.waits_for(name)).last();
         Ok(match nearest {
@@ -273,8 +274,8 @@ impl QueueEntry {
 }
 
 /// Arms the cleanup for a durable znode, once it is held or is leaving the queue.
-fn durable_cleanup(client: &Client, node: &OwnedNode) -> Cleanup {
-    Cleanup::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(node.path.clone()))
+fn durable_cleanup(client: &Client, node: &OwnedNode) -> CleanupGuard {
+    CleanupGuard::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(node.path.clone()))
 }
 
 /// Returns the contenders among `names`, in queue order.
@@ -320,9 +321,9 @@ pub(crate) fn contenders(
     let mut foreign = Vec::new();
     for name in names {
         match naming.classify(&name) {
-            NameKind::Contender(number) => queue.push((number, name)),
-            NameKind::Foreign => foreign.push(name),
-            NameKind::Other => {}
+            ChildNameKind::Contender(number) => queue.push((number, name)),
+            ChildNameKind::Foreign => foreign.push(name),
+            ChildNameKind::Other => {}
         }
     }
     reject_foreign_names(directory, foreign)?;

@@ -5,24 +5,24 @@
 //! a new GUID, so `NODEEXISTS` means that an earlier attempt succeeded and its reply was lost.
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, Multi};
+use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::monitor::{NodeLossFuture, OwnedNode, read_and_watch_node};
-use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 
 /// A znode that is about to replace another one in a wait queue.
-pub(crate) struct Replacement {
+pub(crate) struct ReplacementNode {
     client: Client,
     path: String,
     mode: CreateMode,
 }
 
-impl Replacement {
+impl ReplacementNode {
     pub(crate) fn new(client: &Client, directory: &str, name: &str, mode: CreateMode) -> Self {
-        Replacement { client: client.clone(), path: path::join(directory, name), mode }
+        ReplacementNode { client: client.clone(), path: path::join(directory, name), mode }
     }
 
     /// Arms a cleanup for the replacement. Call this before the create, unless the znode is durable and must stay
@@ -30,12 +30,12 @@ impl Replacement {
     ///
     /// The path is known in advance and requests are ordered, so the delete follows the create even if its reply is
     /// lost.
-    pub(crate) fn arm(&self) -> Cleanup {
-        Cleanup::arm_for(&self.client, self.mode, CleanupTarget::Unique(self.path.clone()))
+    pub(crate) fn arm(&self) -> CleanupGuard {
+        CleanupGuard::arm_for(&self.client, self.mode, CleanupTarget::Unique(self.path.clone()))
     }
 
     /// Adds the create of the replacement znode to `multi`.
-    pub(crate) fn create(&self, multi: Multi, data: &Bytes) -> Multi {
+    pub(crate) fn create(&self, multi: MultiBuilder, data: &Bytes) -> MultiBuilder {
         multi.create(&self.path, data.clone(), self.mode)
     }
 
@@ -48,7 +48,7 @@ impl Replacement {
     ///
     /// # Errors
     /// [`Error::Lost`] if a znode that the transaction depends on is missing.
-    pub(crate) async fn apply(&self, create: usize, transaction: impl Fn() -> Multi) -> Result<(), Error> {
+    pub(crate) async fn apply(&self, create: usize, transaction: impl Fn() -> MultiBuilder) -> Result<(), Error> {
         loop {
             let Err(error) = transaction().commit().await else { return Ok(()) };
             match error.multi_failure() {

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::{Client, Version};
 
-use super::contenders::{Contender, list};
+use super::contenders::{ContenderInfo, list};
 use crate::common::error::Error;
 use crate::common::retry;
 use crate::guard::owner::OwnerHeader;
@@ -13,7 +13,7 @@ use crate::reliable_write::protected::NamingScheme;
 /// have been applied.
 pub(crate) async fn request(
     client: &Client,
-    holder: &Contender,
+    holder: &ContenderInfo,
     format: RevocationFormat,
     reason: &str,
 ) -> Result<bool, Error> {
@@ -40,7 +40,7 @@ pub(crate) async fn request_first(
     naming: &dyn NamingScheme,
     format: RevocationFormat,
     reason: &str,
-) -> Result<Option<Contender>, Error> {
+) -> Result<Option<ContenderInfo>, Error> {
     while let Some(holder) = list(client, directory, naming).await?.into_iter().next() {
         if request(client, &holder, format, reason).await? {
             return Ok(Some(holder));

@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use super::queue::QueueEntry;
 use crate::common::error::Error;
-use crate::guard::held::{Held, HoldOptions};
+use crate::guard::held::{HeldResource, HoldOptions};
 
 /// A position in a wait queue. Wait on it to get a guard of type `G`.
 ///
@@ -34,7 +34,7 @@ impl<G> Ticket<G> {
     pub(crate) fn new(
         entry: QueueEntry,
         hold_options: HoldOptions,
-        make_guard: impl FnOnce(Held) -> G + Send + Sync + 'static,
+        make_guard: impl FnOnce(HeldResource) -> G + Send + Sync + 'static,
     ) -> Self {
         Ticket::with_acquire_fn(entry, move |mut entry| async move {
             entry.wait_turn().await?;
@@ -58,7 +58,7 @@ impl<G> Ticket<G> {
         self.entry.path()
     }
 
-    /// Returns the number of contenders ahead of this one.
+    /// Returns the number of contenders ahead of this one. For a reader, the count ends at the last writer ahead of it.
     ///
     /// 0 means that this ticket can acquire the lock now or, for a semaphore, is first in line for permits.
     ///

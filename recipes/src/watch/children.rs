@@ -9,7 +9,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, OneshotWatch};
 use menagerie_core::wire::{Stat, path};
 
-use super::directory::ChildList;
+use super::directory::CachedChildList;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, until_answered};
 
@@ -17,7 +17,7 @@ use crate::common::retry::{await_or_retry, until_answered};
 pub(crate) struct ChildrenCache {
     client: Client,
     path: String,
-    directory: ChildList,
+    directory: CachedChildList,
     /// The cached children, keyed by name.
     cached: BTreeMap<String, CachedChild>,
     /// An existence watch on the parent znode, set while the parent is missing.
@@ -32,7 +32,7 @@ struct CachedChild {
 
 impl ChildrenCache {
     pub(crate) fn new(client: Client, path: String) -> Self {
-        let directory = ChildList::new(path.clone());
+        let directory = CachedChildList::new(path.clone());
         ChildrenCache { client, path, directory, cached: BTreeMap::new(), missing: None }
     }
 

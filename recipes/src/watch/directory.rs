@@ -8,16 +8,16 @@ use crate::common::retry::until_answered;
 
 /// The names of a znode's children as last read, with a child watch.
 #[derive(Debug)]
-pub(crate) struct ChildList {
+pub(crate) struct CachedChildList {
     path: String,
     names: Vec<String>,
-    /// `None` if the list is stale and must be reread.
+    /// The child watch set by the last read, or `None` if the list is stale and must be reread.
     watch: Option<OneshotWatch>,
 }
 
-impl ChildList {
+impl CachedChildList {
     pub(crate) fn new(path: String) -> Self {
-        ChildList { path, names: Vec::new(), watch: None }
+        CachedChildList { path, names: Vec::new(), watch: None }
     }
 
     /// Returns the children's names, sorted.
@@ -51,7 +51,7 @@ impl ChildList {
         }
     }
 
-    /// Forces the next [`ChildList::refresh`] to reread the children.
+    /// Forces the next [`CachedChildList::refresh`] to reread the children.
     pub(crate) fn invalidate(&mut self) {
         self.watch = None;
     }

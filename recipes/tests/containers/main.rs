@@ -1,4 +1,4 @@
-//! Runs recipes against a three-member ensemble in Docker containers while injecting faults.
+//! Runs recipes against servers in Docker containers. Most tests inject faults into a three-member ensemble.
 //!
 //! `core/packaging/test containers` builds the image and runs these tests. They are skipped if no image is configured.
 
@@ -9,17 +9,17 @@ use menagerie_recipes::Counter;
 use menagerie_recipes::testing::container::testcontainers::ImageExt;
 use menagerie_recipes::testing::container::testcontainers::core::client::docker_client_instance;
 use menagerie_recipes::testing::container::testcontainers::runners::AsyncRunner;
-use menagerie_recipes::testing::container::{Ensemble, EnsembleBuilder, IMAGE_VARIABLE, Menagerie};
-use menagerie_recipes::testing::{Result, Service, eventually, soon};
-use workload::Workload;
+use menagerie_recipes::testing::container::{DockerEnsemble, DockerEnsembleBuilder, IMAGE_VARIABLE, MenagerieImage};
+use menagerie_recipes::testing::{Result, TestService, eventually, soon};
+use workload::RecipeWorkload;
 
 #[tokio::test]
 async fn server_keeps_its_data_across_a_clean_restart() -> Result {
     let Some(image) = image() else { return Ok(()) };
-    let server = Menagerie::default().with_label("menagerie.test", image).with_cap_drop("ALL").start().await?;
+    let server = MenagerieImage::default().with_label("menagerie.test", image).with_cap_drop("ALL").start().await?;
     for expected in 1..=2 {
-        let port = server.get_host_port_ipv4(Menagerie::CLIENT_PORT).await?;
-        let client = Service::external(format!("127.0.0.1:{port}")).client().await?;
+        let port = server.get_host_port_ipv4(MenagerieImage::CLIENT_PORT).await?;
+        let client = TestService::external(format!("127.0.0.1:{port}")).client().await?;
         assert_eq!(Counter::at("/starts").on(&client).add(1).await?.post, expected);
         client.close().await?;
         server.stop_with_timeout(Some(50)).await?;
@@ -31,7 +31,7 @@ async fn server_keeps_its_data_across_a_clean_restart() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_a_killed_leader() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, workload| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.kill(leader).await?;
         assert_majority_serves(ensemble, leader).await?;
@@ -43,7 +43,7 @@ async fn recipes_survive_a_killed_leader() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_a_paused_leader() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, _| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, _| {
         let leader = ensemble.leader().await?;
         ensemble.pause(leader).await?;
         assert_majority_serves(ensemble, leader).await?;
@@ -54,7 +54,7 @@ async fn recipes_survive_a_paused_leader() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_a_disconnected_leader() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, _| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, _| {
         let leader = ensemble.leader().await?;
         ensemble.disconnect(leader).await?;
         assert_majority_serves(ensemble, leader).await?;
@@ -65,7 +65,7 @@ async fn recipes_survive_a_disconnected_leader() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_a_network_partition() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, workload| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.partition(&[leader]).await?;
         assert_majority_serves(ensemble, leader).await?;
@@ -77,7 +77,7 @@ async fn recipes_survive_a_network_partition() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_member_address_changes() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, workload| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, workload| {
         let before = zk1_address(ensemble).await?;
         ensemble.change_addresses().await?;
         assert_ne!(zk1_address(ensemble).await?, before);
@@ -88,7 +88,7 @@ async fn recipes_survive_member_address_changes() -> Result {
 
 #[tokio::test]
 async fn recipes_survive_a_rolling_restart() -> Result {
-    under_load(Ensemble::builder(3), async |ensemble, workload| {
+    under_load(DockerEnsemble::builder(3), async |ensemble, workload| {
         for id in ensemble.ids() {
             ensemble.stop_member(id).await?;
             assert_eq!(ensemble.container(id)?.exit_code().await?, Some(0));
@@ -105,10 +105,10 @@ async fn recipes_survive_a_rolling_restart() -> Result {
 /// one from the same image.
 #[tokio::test]
 async fn recipes_survive_a_rolling_upgrade() -> Result {
-    let old = std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| Menagerie::new(&image)).unwrap_or_default();
-    under_load(Ensemble::builder(3).image(old), async |ensemble, workload| {
+    let old = std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| MenagerieImage::new(&image)).unwrap_or_default();
+    under_load(DockerEnsemble::builder(3).image(old), async |ensemble, workload| {
         for id in ensemble.ids() {
-            ensemble.replace(id, &Menagerie::default()).await?;
+            ensemble.replace(id, &MenagerieImage::default()).await?;
             ensemble.ready().await?;
             workload.wait_for_progress().await?;
         }
@@ -119,7 +119,7 @@ async fn recipes_survive_a_rolling_upgrade() -> Result {
 
 #[tokio::test]
 async fn leader_with_a_full_disk_rejoins_when_space_is_freed() -> Result {
-    let builder = Ensemble::builder(3).disk_size(32 << 20).env("ZOO_CFG_minFreeDiskInKb", "8192");
+    let builder = DockerEnsemble::builder(3).disk_size(32 << 20).env("ZOO_CFG_minFreeDiskInKb", "8192");
     under_load(builder.env("ZOO_PRE_ALLOC_SIZE", "64"), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.occupy_disk(leader, 24 << 20).await?;
@@ -140,13 +140,16 @@ fn image() -> Option<String> {
 
 /// Runs `fault` under a workload. Checks that the recipes make progress before and after it, that their invariants
 /// hold, and that every member has all the writes.
-async fn under_load(builder: EnsembleBuilder, fault: impl AsyncFnOnce(&mut Ensemble, &Workload) -> Result) -> Result {
+async fn under_load(
+    builder: DockerEnsembleBuilder,
+    fault: impl AsyncFnOnce(&mut DockerEnsemble, &RecipeWorkload) -> Result,
+) -> Result {
     if image().is_none() {
         return Ok(());
     }
     let mut ensemble = builder.start().await?;
     let outcome = Box::pin(async {
-        let workload = Workload::start(&ensemble.connect_string()).await?;
+        let workload = RecipeWorkload::start(&ensemble.connect_string()).await?;
         workload.wait_for_progress().await?;
         fault(&mut ensemble, &workload).await?;
         ensemble.ready().await?;
@@ -162,8 +165,8 @@ async fn under_load(builder: EnsembleBuilder, fault: impl AsyncFnOnce(&mut Ensem
     outcome
 }
 
-/// Checks that the member `lost` stops serving and that the other two members accept a write.
-async fn assert_majority_serves(ensemble: &Ensemble, lost: ServerId) -> Result {
+/// Checks that the member with the id `lost` stops serving and that the other two members accept a write.
+async fn assert_majority_serves(ensemble: &DockerEnsemble, lost: ServerId) -> Result {
     let modes = eventually(
         "only the other two members serve",
         || async { Ok(ensemble.modes().await) },
@@ -176,17 +179,17 @@ async fn assert_majority_serves(ensemble: &Ensemble, lost: ServerId) -> Result {
 }
 
 /// Returns the IP address that the hostname `zk1` resolves to.
-async fn zk1_address(ensemble: &Ensemble) -> Result<String> {
+async fn zk1_address(ensemble: &DockerEnsemble) -> Result<String> {
     let container = docker_client_instance().await?.inspect_container(ensemble.container(1)?.id(), None).await?;
     let mut networks = container.network_settings.and_then(|settings| settings.networks).into_iter().flatten();
     let named = networks.find(|(_, endpoint)| endpoint.aliases.iter().flatten().any(|alias| alias == "zk1"));
     Ok(named.and_then(|(_, endpoint)| endpoint.ip_address).ok_or("zk1 has no address")?)
 }
 
-async fn wait_for_log(ensemble: &Ensemble, id: ServerId, text: &str) -> Result {
+async fn wait_for_log(ensemble: &DockerEnsemble, id: ServerId, text: &str) -> Result {
     eventually(text, || async { Ok(member_log(ensemble, id).await?.contains(text)) }, |found| *found).await.map(drop)
 }
 
-async fn member_log(ensemble: &Ensemble, id: ServerId) -> Result<String> {
+async fn member_log(ensemble: &DockerEnsemble, id: ServerId) -> Result<String> {
     Ok(String::from_utf8(ensemble.container(id)?.stderr_to_vec().await?)?)
 }

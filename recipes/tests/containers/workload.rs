@@ -5,16 +5,16 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
-use menagerie_recipes::testing::container::Ensemble;
+use menagerie_recipes::testing::container::DockerEnsemble;
 use menagerie_recipes::testing::{Result, WAIT_TIMEOUT, eventually, soon};
 use menagerie_recipes::{Client, Counter, Lock, LossPolicy, Queue};
 use tokio::task::JoinSet;
 
 const CLIENTS: i64 = 3;
-/// Long enough that no session expires, even on a slow machine.
+/// Session timeout of the workload's clients, long enough that no session expires even on a slow machine.
 const SESSION_TIMEOUT: Duration = Duration::from_mins(3);
 
-pub(crate) struct Workload {
+pub(crate) struct RecipeWorkload {
     state: Arc<WorkloadState>,
     clients: JoinSet<Result>,
 }
@@ -27,7 +27,7 @@ struct WorkloadState {
     rounds: AtomicI64,
 }
 
-impl Workload {
+impl RecipeWorkload {
     pub(crate) async fn start(hosts: &str) -> Result<Self> {
         let (state, mut clients) = (Arc::<WorkloadState>::default(), JoinSet::new());
         for _ in 0..CLIENTS {
@@ -36,17 +36,17 @@ impl Workload {
                 run_client(&client, &state).await.inspect_err(|error| println!("workload client failed: {error}"))
             });
         }
-        Ok(Workload { state, clients })
+        Ok(RecipeWorkload { state, clients })
     }
 
-    /// Waits for two more rounds per client, counted over all clients.
+    /// Waits until the clients have together completed `2 * CLIENTS` more rounds.
     pub(crate) async fn wait_for_progress(&self) -> Result {
         let goal = self.state.rounds.load(SeqCst) + 2 * CLIENTS;
         let rounds = || async { Ok(self.state.rounds.load(SeqCst)) };
         eventually("the workload makes progress", rounds, |rounds| *rounds >= goal).await.map(drop)
     }
 
-    pub(crate) async fn finish(mut self, ensemble: &Ensemble) -> Result {
+    pub(crate) async fn finish(mut self, ensemble: &DockerEnsemble) -> Result {
         self.state.stop.store(true, SeqCst);
         while let Some(ended) = soon("a workload client stops", self.clients.join_next()).await? {
             ended??;

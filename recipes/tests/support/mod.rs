@@ -1,4 +1,4 @@
-//! Shared test helpers, mostly re-exported from the public `menagerie_recipes::testing` module.
+//! Shared test helpers, including re-exports from the public `menagerie_recipes::testing` module.
 //!
 //! By default each test runs its own embedded server with a short tick time. `MENAGERIE_TEST_SERVICE=ensemble` selects
 //! an embedded ensemble of three members. `MENAGERIE_TEST_CONNECT=host:port` selects an external service, which must
@@ -15,12 +15,13 @@ use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::LeaderContext;
 
 pub(crate) use menagerie_recipes::testing::{
-    Clock, Fault, LONG_SESSION_TIMEOUT, PollOutcome, Proxy, Service, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, LONG_SESSION_TIMEOUT, PausedClockGuard, PollOutcome, ProxyFault, TestService, WAIT_TIMEOUT, eventually,
+    poll_times, soon,
 };
 pub(crate) use preloaded::PreloadedZnode;
 
 /// The session timeout for tests that must wait it out in real time. It leaves a busy machine enough time to send its
-/// pings. Other tests use [`LONG_SESSION_TIMEOUT`] and [`Service::expire`].
+/// pings. Other tests use [`LONG_SESSION_TIMEOUT`] and [`TestService::expire`].
 pub(crate) const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Serializes the tests that set the process-wide ambient client, which all tests in this binary share.
@@ -30,28 +31,28 @@ pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mut
 pub(crate) type TestResult<T = ()> = menagerie_recipes::testing::Result<T>;
 
 /// Starts a service and connects a client.
-pub(crate) async fn start_with_client() -> TestResult<(Service, Client)> {
-    let service = Service::start().await?;
+pub(crate) async fn start_with_client() -> TestResult<(TestService, Client)> {
+    let service = TestService::start().await?;
     let client = service.client().await?;
     Ok((service, client))
 }
 
 /// Starts a service and connects a client through a proxy.
-pub(crate) async fn start_with_proxy() -> TestResult<(Service, Client, Proxy)> {
-    let service = Service::start().await?;
+pub(crate) async fn start_with_proxy() -> TestResult<(TestService, Client, FaultProxy)> {
+    let service = TestService::start().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     Ok((service, client, proxy))
 }
 
 /// Expires the client's session and waits until the client has noticed.
-pub(crate) async fn expire_and_wait(service: &Service, client: &Client) -> TestResult {
+pub(crate) async fn expire_and_wait(service: &TestService, client: &Client) -> TestResult {
     service.expire(client).await?;
     soon("the client sees the session expire", client.states().wait_for(State::is_final)).await?;
     Ok(())
 }
 
 /// Expires the client's session during a partition, so that the client receives no watch events for its own znodes.
-pub(crate) async fn expire_while_partitioned(service: &Service, client: &Client, proxy: &Proxy) -> TestResult {
+pub(crate) async fn expire_while_partitioned(service: &TestService, client: &Client, proxy: &FaultProxy) -> TestResult {
     proxy.partition().await;
     service.expire(client).await?;
     proxy.heal();
@@ -59,26 +60,26 @@ pub(crate) async fn expire_while_partitioned(service: &Service, client: &Client,
 }
 
 /// Waits until all faults injected into `proxy` have fired.
-pub(crate) async fn wait_for_fault(proxy: &Proxy) -> TestResult {
+pub(crate) async fn wait_for_fault(proxy: &FaultProxy) -> TestResult {
     eventually("the fault fires", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
     Ok(())
 }
 
 /// Waits until the proxy has received at least `count` requests of type `op` in total.
-pub(crate) async fn wait_for_requests(proxy: &Proxy, op: OpCode, count: usize) -> TestResult {
+pub(crate) async fn wait_for_requests(proxy: &FaultProxy, op: OpCode, count: usize) -> TestResult {
     let description = format!("the client sends {count} {op:?} requests");
     eventually(&description, async || Ok(proxy.request_count(op)), |seen| *seen >= count).await?;
     Ok(())
 }
 
 /// Waits until `path` has exactly `count` children, and returns their sorted names.
-pub(crate) async fn wait_for_children(service: &Service, path: &str, count: usize) -> TestResult<Vec<String>> {
+pub(crate) async fn wait_for_children(service: &TestService, path: &str, count: usize) -> TestResult<Vec<String>> {
     eventually(&format!("{path} has {count} children"), || service.children(path), |names| names.len() == count).await
 }
 
 /// Moves the client-side clock forward by `time` and lets it keep running. Needs a `current_thread` runtime.
 pub(crate) async fn skip_time(time: Duration) -> TestResult {
-    let clock = Clock::stop()?;
+    let clock = PausedClockGuard::stop()?;
     clock.advance(time).await;
     Ok(())
 }

@@ -13,7 +13,7 @@ use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
-use menagerie_recipes::testing::Service;
+use menagerie_recipes::testing::TestService;
 use tempfile::TempDir;
 
 use super::{LONG_SESSION_TIMEOUT, TestResult};
@@ -29,7 +29,7 @@ pub(crate) struct PreloadedZnode {
 
 /// A server started from preloaded znodes. The server stops when this value is dropped.
 pub(crate) struct PreloadedService {
-    pub(crate) service: Service,
+    pub(crate) service: TestService,
     _server: Server,
     _directory: TempDir,
 }
@@ -53,7 +53,7 @@ impl PreloadedZnode {
         write_snapshot(&files, znodes.into_iter().flat_map(PreloadedZnode::into_txns))?;
         let server = Server::builder().data_dir(directory.path()).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
-        let service = Service::external(server.connect_string());
+        let service = TestService::external(server.connect_string());
         Ok(PreloadedService { service, _server: server, _directory: directory })
     }
 

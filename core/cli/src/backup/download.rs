@@ -24,8 +24,8 @@ const MAX_ENTRY_BYTES: usize = 1 << 30;
 /// The arguments of `menagerie backup`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Requires the super user: pass user:password in --auth-file or MENAGERIE_AUTH, or use a client certificate.\n\n\
-                        Exit codes: 0 backup verified and saved, 1 no backup was saved, 2 bad arguments."
+    after_help = "Requires the super user: pass user:password in --auth-file or MENAGERIE_AUTH, or use a client \
+                  certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved, 2 bad arguments."
 )]
 pub struct BackupOptions {
     /// File to write; an existing file is replaced only once the new backup is complete
@@ -75,14 +75,14 @@ pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommand
 async fn request_snapshot(options: &BackupOptions) -> Result<Incoming, BackupCommandError> {
     let tls = options.client_configuration.as_deref();
     let response = http::get(&options.server, "snapshot", authorization(options)?, tls).await?;
-    // ZooKeeper also returns 200 when it refuses the request, so check for the header as well.
+    // ZooKeeper also returns 200 when it refuses the request, so check for the `last_zxid` header as well.
     if response.status().is_success() && response.headers().contains_key("last_zxid") {
         return Ok(response.into_body());
     }
     let status = response.status();
     Err(BackupCommandError::Refused {
         status,
-        why: error_message(response).await.unwrap_or_else(|| "no snapshot in the response".to_owned()),
+        reason: error_message(response).await.unwrap_or_else(|| "no snapshot in the response".to_owned()),
     })
 }
 

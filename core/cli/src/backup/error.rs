@@ -17,22 +17,32 @@ pub(super) enum BackupCommandError {
     Tls(#[from] TlsError),
     #[error("no answer from {url}: {source}. Is that the server's HTTP port (admin.serverAddress, admin.serverPort)?")]
     Unreachable { url: String, source: io::Error },
-    #[error("the server responded with {status}: {why}{}", if *status == 401 { ". Pass --auth-file or set MENAGERIE_AUTH" } else { "" })]
-    Refused { status: hyper::StatusCode, why: String },
+    #[error(
+        "the server responded with {status}: {reason}{}",
+        if *status == 401 { ". Pass --auth-file or set MENAGERIE_AUTH" } else { "" }
+    )]
+    Refused { status: hyper::StatusCode, reason: String },
     #[error("the download was interrupted: {0}. No file was saved")]
     DownloadInterrupted(io::Error),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
-    #[error("{0}{hint}", hint = if matches!(.0, BackupError::Fuzzy) { ". Pass --allow-fuzzy to accept it" } else { "" })]
+    #[error(
+        "{0}{hint}",
+        hint = if matches!(.0, BackupError::Fuzzy) { ". Pass --allow-fuzzy to accept it" } else { "" }
+    )]
     Backup(#[from] BackupError),
     #[error(transparent)]
     Storage(#[from] storage::Error),
-    #[error("{} already contains data, which may be newer than the backup. To replace the data, move that directory aside first", .0.display())]
+    #[error(
+        "{} already contains data, which may be newer than the backup. To replace the data, move that directory \
+         aside first",
+        .0.display()
+    )]
     NotEmpty(PathBuf),
     #[error(
-        "server.{id} is running at {address}, and the backup would replace its data. Stop all members first. A member that has only lost \
-         its files needs no backup: start it empty, with db.autocreate=false. If the running members were restored from this file, add \
-         --ignore-running-members"
+        "server.{id} is running at {address}, and the backup would replace its data. Stop all members first. A \
+         member that has only lost its files needs no backup: start it empty, with db.autocreate=false. If the \
+         running members were restored from this file, add --ignore-running-members"
     )]
     MemberRunning { id: i64, address: std::net::SocketAddr },
 }

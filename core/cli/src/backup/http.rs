@@ -36,8 +36,8 @@ pub(super) async fn get(
             let config = config.ok_or(BackupCommandError::Usage(
                 "the --client-configuration file must set zookeeper.client.secure=true",
             ))?;
-            let dialler = menagerie_core::security::tls::ReloadingConnector::new(&config)?;
-            Box::pin(async { send(dialler.connect(connect(443).await?, host).await?, request).await }).await
+            let connector = menagerie_core::security::tls::ReloadingConnector::new(&config)?;
+            Box::pin(async { send(connector.connect(connect(443).await?, host).await?, request).await }).await
         }
         (Some("http" | "https"), _) => {
             return Err(BackupCommandError::Usage(

@@ -13,7 +13,7 @@ use error::BackupCommandError;
 use menagerie_core::storage::Backup;
 
 pub use download::BackupOptions;
-pub use restore::RestoreOptions;
+pub use restore::RestoreCommandOptions;
 
 /// Runs `menagerie backup` and returns its exit code. Dropping the future leaves no partial file behind.
 pub async fn run_backup(options: BackupOptions) -> u8 {
@@ -22,7 +22,7 @@ pub async fn run_backup(options: BackupOptions) -> u8 {
 
 /// Runs `menagerie restore` and returns its exit code. `jvm_flags` are the flags that the server is started with.
 /// Blocks the calling thread.
-pub fn run_restore(options: &RestoreOptions, jvm_flags: &str) -> u8 {
+pub fn run_restore(options: &RestoreCommandOptions, jvm_flags: &str) -> u8 {
     report(restore::run(options, jvm_flags))
 }
 

@@ -16,10 +16,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The arguments of `menagerie restore`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run this on every member, with the same file and options, as the server's user. Then start the members.\n\n\
-                        Exit codes: 0 restored, 1 refused or failed, 2 bad arguments or configuration."
+    after_help = "Run this on every member, with the same file and options, as the server's user. Then start the \
+                  members.\n\nExit codes: 0 restored, 1 refused or failed, 2 bad arguments or configuration."
 )]
-pub struct RestoreOptions {
+pub struct RestoreCommandOptions {
     /// Backup file written by `menagerie backup` or /commands/snapshot
     file: PathBuf,
     /// Configuration file of the server to restore
@@ -39,12 +39,12 @@ pub struct RestoreOptions {
     ignore_running_members: bool,
 }
 
-pub(super) fn run(options: &RestoreOptions, jvm_flags: &str) -> Result<String, BackupCommandError> {
+pub(super) fn run(options: &RestoreCommandOptions, jvm_flags: &str) -> Result<String, BackupCommandError> {
     let config = ServerConfig::from_args_and_flags(std::slice::from_ref(&options.config), jvm_flags)?;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
     let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, options.allow_fuzzy)?;
     let original_summary = describe(&backup);
-    let RestoreOptions { without_ephemerals, epochs_ahead, .. } = *options;
+    let RestoreCommandOptions { without_ephemerals, epochs_ahead, .. } = *options;
     backup.start_new_history(storage::RestoreOptions { without_ephemerals, epochs_ahead })?;
 
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
@@ -69,7 +69,8 @@ pub(super) fn run(options: &RestoreOptions, jvm_flags: &str) -> Result<String, B
     Ok(format!("{}: {original_summary}\n{}: {}", options.file.display(), snap_dir.display(), describe(&backup)))
 }
 
-/// Fails if any member is running. Probes the election port, on which a member listens whether or not it has a quorum.
+/// Fails if a member of the ensemble is found running. Probes each election port, on which a member listens whether or
+/// not it has a quorum.
 fn ensure_members_stopped(config: &ServerConfig) -> Result<(), BackupCommandError> {
     for (&id, member) in config.ensemble.iter().flat_map(|ensemble| &ensemble.members) {
         let hosts =

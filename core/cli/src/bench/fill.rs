@@ -62,7 +62,7 @@ async fn create_znodes(
     interrupt: &mut InterruptCounter,
 ) -> Result<(), BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
-    let work = Arc::new(FillJob {
+    let work = Arc::new(ZnodeFillJob {
         bench_root: Arc::clone(bench_root),
         data,
         depth: options.depth() as usize,
@@ -76,10 +76,10 @@ async fn create_znodes(
     let progress = crate::progress::counter(znodes, "znodes");
     let mut outcome = Ok(());
     loop {
-        let presses = if outcome.is_ok() { 1 } else { 2 };
+        let signal_count = if outcome.is_ok() { 1 } else { 2 };
         let ended = tokio::select! {
             ended = workers.join_next() => ended,
-            () = interrupt.wait_for_count(presses) => {
+            () = interrupt.wait_for_count(signal_count) => {
                 outcome?;
                 work.stop();
                 outcome = Err(BenchError::Interrupted);
@@ -99,7 +99,7 @@ async fn create_znodes(
 }
 
 /// State shared by the tasks that create znodes. Each task claims one parent's worth of znodes at a time.
-struct FillJob {
+struct ZnodeFillJob {
     bench_root: Arc<BenchRoot>,
     data: Bytes,
     depth: usize,
@@ -108,26 +108,26 @@ struct FillJob {
     claimed: AtomicU64,
 }
 
-impl FillJob {
+impl ZnodeFillJob {
     /// Prevents the tasks from claiming more znodes.
     fn stop(&self) {
         self.claimed.store(self.znodes, Ordering::Relaxed);
     }
 
     async fn run_worker(self: Arc<Self>, client: Client) -> Result<(), Error> {
-        let mut pipe = CallPipeline::new(self.depth);
+        let mut pipeline = CallPipeline::new(self.depth);
         loop {
             let first = self.claimed.fetch_add(ZNODES_PER_PARENT, Ordering::Relaxed);
             let width = ZNODES_PER_PARENT.min(self.znodes.saturating_sub(first));
             if width == 0 {
-                return pipe.finish().await;
+                return pipeline.finish().await;
             }
             let directory = self.bench_root.directory(&format!("d{}", first / ZNODES_PER_PARENT));
             self.bench_root.record_directory(directory.clone(), width);
-            pipe.push(client.create(&directory, "", CreateOptions::default())).await?;
+            pipeline.push(client.create(&directory, "", CreateOptions::default())).await?;
             for number in 0..width {
                 let path = format!("{directory}/n{number}");
-                pipe.push(client.create(&path, self.data.clone(), CreateOptions::default())).await?;
+                pipeline.push(client.create(&path, self.data.clone(), CreateOptions::default())).await?;
             }
         }
     }

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use super::BenchError;
-use crate::signals::Signals;
+use crate::signals::SignalReceiver;
 
 /// Signals within this interval count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// A counter of SIGINT and SIGTERM. Once it has been created, these signals no longer terminate the process.
-pub struct InterruptCounter(Signals);
+pub struct InterruptCounter(SignalReceiver);
 
 impl InterruptCounter {
     /// Installs the signal handlers. If that fails, the signals terminate the process as usual.
     pub fn listen() -> Self {
-        Self(Signals::install().unwrap_or_default())
+        Self(SignalReceiver::install().unwrap_or_default())
     }
 
     /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` is being polled.

@@ -14,13 +14,13 @@ use tokio::task::JoinSet;
 
 use super::bench_root::BenchRoot;
 use super::interrupt::InterruptCounter;
-use super::options::{BenchOptions, Workload};
-use super::pace::{Pacing, RequestScheduler};
+use super::options::{BenchOptions, BenchWorkload};
+use super::pace::{RequestPacing, RequestScheduler};
 use super::process::ProcessSet;
 use super::raw::RawSession;
 use super::report::{BenchReport, OpenLoopStats};
-use super::requests::{PendingRequest, RequestGenerator};
-use super::window::{MeasurementWindow, WindowStats};
+use super::requests::{PendingBenchRequest, RequestGenerator};
+use super::window::{MeasurementStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
 
 /// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
@@ -40,15 +40,15 @@ pub(super) async fn run(
     server: Option<&ProcessSet>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
-    let workload = options.workload.unwrap_or(Workload::Get);
+    let workload = options.workload.unwrap_or(BenchWorkload::Get);
     let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
     let ops = Arc::new(AtomicU64::new(0));
     let (window, controller) = MeasurementWindow::new();
     let scheduler = options.rate.map(|rate| RequestScheduler::start(rate, options.connections)).transpose()?;
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
-        let pace = scheduler.as_ref().map_or(Pacing::ClosedLoop, |scheduler| scheduler.pace(number));
-        let (stats, window, ops) = (ConnectionStats::new()?, window.clone(), ops.clone());
+        let pace = scheduler.as_ref().map_or(RequestPacing::ClosedLoop, |scheduler| scheduler.pace(number));
+        let (stats, window, ops) = (ConnectionLoadStats::new()?, window.clone(), ops.clone());
         match worker {
             LoadConnection::Client(worker) => tasks.spawn(worker.run(pace, stats, window, ops)),
             LoadConnection::Raw(session, requests) => tasks.spawn(run_raw(session, requests, stats, window, ops)),
@@ -66,10 +66,10 @@ pub(super) async fn run(
         }
     };
     // Register the created znodes for cleanup, even if nothing was measured.
-    for stats in stats.iter().filter(|_| workload == Workload::Create) {
+    for stats in stats.iter().filter(|_| workload == BenchWorkload::Create) {
         bench_root.record_directory(stats.directory.clone(), stats.created);
     }
-    let WindowStats { elapsed, longest_pause, cost } = measured.ok_or(BenchError::Interrupted)?;
+    let MeasurementStats { elapsed, longest_pause, cost } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, workload.name(), histogram()?, elapsed, cost);
     report.operations = ops.load(Ordering::Relaxed);
     report.longest_pause = Some(longest_pause);
@@ -86,15 +86,15 @@ async fn prepare(
     options: &BenchOptions,
     client: &Client,
     bench_root: &BenchRoot,
-    workload: Workload,
+    workload: BenchWorkload,
 ) -> Result<Vec<LoadConnection>, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     if workload.has_keys() {
-        let made = bench_root.create_keys(client, options.keys, &data).await;
-        made.map_err(|error| server_error(options, "create the keys", error))?;
+        let result = bench_root.create_keys(client, options.keys, &data).await;
+        result.map_err(|error| server_error(options, "create the keys", error))?;
     }
     let shared = match workload {
-        Workload::Ephemeral => Some(bench_root.create_directory(client, "e").await),
+        BenchWorkload::Ephemeral => Some(bench_root.create_directory(client, "e").await),
         _ => None,
     };
     let shared = shared.transpose().map_err(|error| server_error(options, "create a directory", error))?;
@@ -102,7 +102,7 @@ async fn prepare(
     let mut workers = Vec::new();
     for number in 0..options.connections {
         let directory = match workload {
-            Workload::Create => bench_root.create_directory(client, &format!("c{number}")).await,
+            BenchWorkload::Create => bench_root.create_directory(client, &format!("c{number}")).await,
             _ => Ok(shared.clone().unwrap_or_default()),
         };
         let directory = directory.map_err(|error| server_error(options, "create a directory", error))?;
@@ -111,7 +111,7 @@ async fn prepare(
         workers.push(if options.raw {
             LoadConnection::Raw(RawSession::open(&options.connect, number, depth).await?, requests)
         } else {
-            LoadConnection::Client(ClientWorker { client: connect(options).await?, requests, depth })
+            LoadConnection::Client(ClientLoadWorker { client: connect(options).await?, requests, depth })
         });
     }
     Ok(workers)
@@ -124,19 +124,19 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 
 /// A connection that generates load, either through `Client` or over a raw socket.
 enum LoadConnection {
-    Client(ClientWorker),
+    Client(ClientLoadWorker),
     Raw(RawSession, RequestGenerator),
 }
 
 /// A load-generating connection that uses `Client`.
-struct ClientWorker {
+struct ClientLoadWorker {
     client: Client,
     requests: RequestGenerator,
     depth: usize,
 }
 
 /// The measurements of one connection.
-struct ConnectionStats {
+struct ConnectionLoadStats {
     latencies: Histogram<u64>,
     errors: BTreeMap<String, u64>,
     directory: String,
@@ -148,17 +148,17 @@ struct ConnectionStats {
 
 /// Requests in flight, each with the time from which its latency is measured. Replies arrive in request order, so the
 /// front is always answered next.
-type InFlight = VecDeque<(Instant, PendingRequest)>;
+type InFlightRequests = VecDeque<(Instant, PendingBenchRequest)>;
 
-impl ClientWorker {
+impl ClientLoadWorker {
     async fn run(
         mut self,
-        mut pace: Pacing,
-        mut stats: ConnectionStats,
+        mut pace: RequestPacing,
+        mut stats: ConnectionLoadStats,
         mut window: MeasurementWindow,
         ops: Arc<AtomicU64>,
-    ) -> ConnectionStats {
-        let mut in_flight = InFlight::with_capacity(self.depth);
+    ) -> ConnectionLoadStats {
+        let mut in_flight = InFlightRequests::with_capacity(self.depth);
         loop {
             while in_flight.len() < self.depth
                 && let Some(due) = pace.take_due()
@@ -189,7 +189,7 @@ impl ClientWorker {
             }
         }
         self.drain(in_flight, pace, &mut stats, &mut window).await;
-        ConnectionStats { directory: self.requests.directory, created: self.requests.created, ..stats }
+        ConnectionLoadStats { directory: self.requests.directory, created: self.requests.created, ..stats }
     }
 
     /// Waits for the requests in flight, so that no create races with the cleanup, and closes the session.
@@ -198,21 +198,21 @@ impl ClientWorker {
     /// because callers of an overloaded server would see that delay.
     async fn drain(
         &self,
-        mut in_flight: InFlight,
-        mut pace: Pacing,
-        stats: &mut ConnectionStats,
+        mut in_flight: InFlightRequests,
+        mut pace: RequestPacing,
+        stats: &mut ConnectionLoadStats,
         window: &mut MeasurementWindow,
     ) {
-        let is_timed = pace.is_open_loop();
+        let is_open_loop = pace.is_open_loop();
         let ended = Instant::now();
-        while is_timed && let Some(due) = pace.take_due().filter(|due| *due < ended) {
+        while is_open_loop && let Some(due) = pace.take_due().filter(|due| *due < ended) {
             stats.add_late(due);
         }
         let rest = async {
             while !in_flight.is_empty() {
                 let answer = oldest_reply(&mut in_flight, &self.client).await;
                 let Some((due, _)) = in_flight.pop_front() else { break };
-                if is_timed {
+                if is_open_loop {
                     stats.add_late(due);
                 }
                 if let Err(error) = answer {
@@ -226,7 +226,7 @@ impl ClientWorker {
             _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => {}
             () = window.abandoned() => {}
         }
-        for (due, _) in in_flight.into_iter().filter(|_| is_timed) {
+        for (due, _) in in_flight.into_iter().filter(|_| is_open_loop) {
             stats.add_late(due);
         }
     }
@@ -236,10 +236,10 @@ impl ClientWorker {
 async fn run_raw(
     mut session: RawSession,
     mut requests: RequestGenerator,
-    mut stats: ConnectionStats,
+    mut stats: ConnectionLoadStats,
     mut window: MeasurementWindow,
     ops: Arc<AtomicU64>,
-) -> ConnectionStats {
+) -> ConnectionLoadStats {
     let measured = window.clone();
     let work = async {
         while session.exchange(&mut requests).await.is_ok() {
@@ -265,12 +265,12 @@ async fn run_raw(
         _ = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => {}
         () = window.abandoned() => {}
     }
-    ConnectionStats { directory: requests.directory, created: requests.created, ..stats }
+    ConnectionLoadStats { directory: requests.directory, created: requests.created, ..stats }
 }
 
-impl ConnectionStats {
+impl ConnectionLoadStats {
     fn new() -> Result<Self, CreationError> {
-        Ok(ConnectionStats {
+        Ok(ConnectionLoadStats {
             latencies: histogram()?,
             errors: BTreeMap::new(),
             directory: String::new(),
@@ -287,7 +287,7 @@ impl ConnectionStats {
 }
 
 /// Waits for the reply to the oldest request. Never completes if no request is in flight. Cancel safe.
-async fn oldest_reply(in_flight: &mut InFlight, client: &Client) -> Result<Option<PendingRequest>, Error> {
+async fn oldest_reply(in_flight: &mut InFlightRequests, client: &Client) -> Result<Option<PendingBenchRequest>, Error> {
     match in_flight.front_mut() {
         Some((_, request)) => request.wait_for_reply(client).await,
         None => std::future::pending().await,

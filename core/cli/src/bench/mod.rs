@@ -28,7 +28,7 @@ use menagerie_core::client::{Client, Error};
 use process::ProcessSet;
 
 pub use interrupt::InterruptCounter;
-pub use options::{BenchOptions, Ratio, Workload};
+pub use options::{BenchOptions, BenchWorkload, GetSetRatio};
 pub use report::BenchReport;
 
 /// The exit codes of `menagerie bench`.
@@ -37,7 +37,7 @@ pub mod exit_code {
     pub const OK: u8 = 0;
     /// Some requests failed; the report counts them.
     pub const ERRORS: u8 = 1;
-    /// The command line is invalid.
+    /// The command line is invalid, or a local operation such as spawning a thread failed.
     pub const USAGE: u8 = 2;
     /// The server could not be reached, or the benchmark's znodes could not be created.
     pub const NO_SERVER: u8 = 3;
@@ -77,7 +77,8 @@ pub enum BenchError {
     Usage(String),
     /// A request that prepares the benchmark failed.
     #[error(
-        "cannot {action}: {error}\n  hint: is a server running at {hosts}? `menagerie server` starts one on 127.0.0.1:2181"
+        "cannot {action}: {error}\n  hint: is a server running at {hosts}? `menagerie server` starts one on \
+         127.0.0.1:2181"
     )]
     Server {
         /// The step that failed, as a verb phrase.
@@ -157,7 +158,7 @@ async fn run_benchmark(
     interrupt.run_until_interrupted(created).await?;
     match (options.znodes, options.workload) {
         (Some(znodes), _) => fill::run(options, bench_root, znodes, server, interrupt).await,
-        (None, Some(Workload::Watch)) => watchers::run(options, client, bench_root, server, interrupt).await,
+        (None, Some(BenchWorkload::Watch)) => watchers::run(options, client, bench_root, server, interrupt).await,
         (None, _) => load::run(options, client, bench_root, server, interrupt).await,
     }
 }
@@ -175,12 +176,12 @@ async fn clean_up(client: &Client, bench_root: &BenchRoot, interrupt: &mut Inter
     tokio::pin!(given_up);
     let (removed, is_given_up) = tokio::select! {
         removed = bench_root.remove(client) => (removed.map_err(|error| error.to_string()), false),
-        why = &mut given_up => (Err(why), true),
+        reason = &mut given_up => (Err(reason), true),
     };
     progress.finish_and_clear();
-    if let Err(why) = removed {
+    if let Err(reason) = removed {
         let root = bench_root.root();
-        note!("warning: {root} could not be cleaned up: {why}; `menagerie cli deleteall {root}`");
+        note!("warning: {root} could not be cleaned up: {reason}; `menagerie cli deleteall {root}`");
     }
     if !is_given_up {
         // If the close fails, the session simply expires.

@@ -24,7 +24,7 @@ const RESERVED_FDS: u64 = 50;
 pub struct BenchOptions {
     /// Workload to run on each connection
     #[arg(value_enum, required_unless_present_any = ["znodes", "sessions"])]
-    pub workload: Option<Workload>,
+    pub workload: Option<BenchWorkload>,
 
     /// Connect string: host:port[,host:port…][/chroot]
     #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are --help text, not a link")]
@@ -73,19 +73,30 @@ pub struct BenchOptions {
     /// Ratio of gets to sets in `mixed`, such as 9:1 [default: 8:2]
     #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are --help text, not a link")]
     #[arg(long, value_name = "GETS:SETS")]
-    pub ratio: Option<Ratio>,
+    pub ratio: Option<GetSetRatio>,
 
     /// Percentage of gets in `mixed`; an alternative to --ratio
     #[arg(long, value_name = "N", conflicts_with = "ratio", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub read_percent: Option<u32>,
 
     /// Instead of a workload, create N znodes and report the server's memory per znode
-    #[arg(long, value_name = "N", conflicts_with_all = ["workload", "keys", "ratio", "read_percent", "rate", "seconds", "warmup"])]
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with_all = ["workload", "keys", "ratio", "read_percent", "rate", "seconds", "warmup"]
+    )]
     pub znodes: Option<u64>,
 
     /// Instead of a workload, open N idle sessions and report the server's memory per session
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000), conflicts_with_all = ["workload",
-        "znodes", "connections", "depth", "size", "keys", "ratio", "read_percent", "rate", "seconds", "warmup"])]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..=100_000),
+        conflicts_with_all = [
+            "workload", "znodes", "connections", "depth", "size", "keys", "ratio", "read_percent", "rate",
+            "seconds", "warmup",
+        ]
+    )]
     pub sessions: Option<u32>,
 
     /// Report the CPU time and memory of this local server process; for an ensemble, list all pids with commas
@@ -107,7 +118,7 @@ pub struct BenchOptions {
 
 /// The operation that each connection repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Workload {
+pub enum BenchWorkload {
     /// Read the data of a random key
     Get,
     /// Set the data of a random key
@@ -123,7 +134,7 @@ pub enum Workload {
     Watch,
 }
 
-impl Workload {
+impl BenchWorkload {
     /// Returns the workload's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
@@ -144,12 +155,12 @@ impl Workload {
 
 /// The ratio of gets to sets in the `mixed` workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ratio {
+pub struct GetSetRatio {
     gets: u16,
     sets: u16,
 }
 
-impl FromStr for Ratio {
+impl FromStr for GetSetRatio {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -186,26 +197,26 @@ impl BenchOptions {
     /// Returns the fraction of reads in `mixed`, as `(reads, total)`.
     pub fn read_fraction(&self) -> (u32, u32) {
         match self.ratio {
-            Some(Ratio { gets, sets }) => (gets.into(), u32::from(gets) + u32::from(sets)),
+            Some(GetSetRatio { gets, sets }) => (gets.into(), u32::from(gets) + u32::from(sets)),
             None => (self.read_percent.unwrap_or(80), 100),
         }
     }
 
     /// Returns whether the workload pipelines requests, so that `--depth` applies.
     pub(super) fn has_depth(&self) -> bool {
-        self.sessions.is_none() && self.workload != Some(Workload::Watch)
+        self.sessions.is_none() && self.workload != Some(BenchWorkload::Watch)
     }
 
     /// Rejects options that do not apply to the chosen workload. clap cannot express these rules.
     pub fn check(&self) -> Result<(), BenchError> {
         let Some(workload) = self.workload else { return Ok(()) };
-        let is_mixed = workload == Workload::Mixed;
+        let is_mixed = workload == BenchWorkload::Mixed;
         let wrong = [
             ("--ratio", self.ratio.is_some() && !is_mixed, "mixed"),
             ("--read-percent", self.read_percent.is_some() && !is_mixed, "mixed"),
             (
                 "--raw",
-                self.raw && matches!(workload, Workload::Ephemeral | Workload::Watch),
+                self.raw && matches!(workload, BenchWorkload::Ephemeral | BenchWorkload::Watch),
                 "get, set, create and mixed",
             ),
             ("--depth", self.depth.is_some() && !self.has_depth(), "the other workloads"),

@@ -49,8 +49,8 @@ impl RequestScheduler {
     }
 
     /// Returns the pacing for the connection with index `connection`.
-    pub(super) fn pace(&self, connection: u32) -> Pacing {
-        Pacing::OpenLoop {
+    pub(super) fn pace(&self, connection: u32) -> RequestPacing {
+        RequestPacing::OpenLoop {
             schedule: self.schedule,
             next: connection.into(),
             connections: Arc::clone(&self.connections),
@@ -86,14 +86,14 @@ fn run_scheduler(schedule: RequestSchedule, connections: &[Notify], stopped: &At
 }
 
 /// The policy for when one connection sends its requests.
-pub(super) enum Pacing {
+pub(super) enum RequestPacing {
     /// Closed loop: sends whenever fewer than `depth` requests are in flight.
     ClosedLoop,
     /// Open loop: sends request `next` when it is due, then advances `next` by the number of connections.
     OpenLoop { schedule: RequestSchedule, next: u64, connections: Arc<[Notify]> },
 }
 
-impl Pacing {
+impl RequestPacing {
     /// If the next request is due, consumes it and returns its due time.
     pub(super) fn take_due(&mut self) -> Option<Instant> {
         let now = Instant::now();

@@ -80,7 +80,8 @@ fn usage(pid: u32) -> io::Result<ResourceUsage> {
     Ok(ResourceUsage { threads: threads(pid), ..usage })
 }
 
-/// Returns the CPU time of each thread of `pid`. Skips threads that exit while the list is being read.
+/// Returns the CPU time of the threads of `pid`, summed by thread name. Skips threads that exit while the list is being
+/// read.
 fn threads(pid: u32) -> ThreadCpuTimes {
     let mut threads = ThreadCpuTimes::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {

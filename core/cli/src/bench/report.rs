@@ -28,9 +28,10 @@ pub struct BenchReport {
     server: Option<ServerCost>,
     /// The target rate and backlog. Set only for an open loop.
     pub(super) open_loop: Option<OpenLoopStats>,
-    /// Set for `--znodes` and `--sessions`, which measure memory instead of running a workload.
+    /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
+    /// of running a workload.
     pub(super) memory_baseline: Option<MemoryBaseline>,
-    /// Longest interval without a reply. Set only for workloads that send requests continuously.
+    /// Longest interval in which no operation succeeded. Set only for workloads that send requests continuously.
     pub longest_pause: Option<Duration>,
 }
 
@@ -130,8 +131,8 @@ impl BenchReport {
         (cpu > 0.0).then(|| self.operations as f64 / cpu)
     }
 
-    /// Returns the server's CPU time per operation by thread name, in microseconds, highest first. Omits threads with 1
-    /// % of the total or less.
+    /// Returns the server's CPU time per operation by thread name, in microseconds, highest first. Omits threads with
+    /// at most 1% of the total.
     fn micros_by_thread(&self) -> Vec<(&str, f64)> {
         let operations = self.operations.max(1) as f64;
         let threads = self.server.iter().flat_map(|server| &server.threads);
@@ -144,7 +145,7 @@ impl BenchReport {
     }
 
     /// Returns the growth of the server's RSS per created znode or session, in bytes.
-    fn bytes_each(&self) -> Option<f64> {
+    fn bytes_per_item(&self) -> Option<f64> {
         let grown = self.server.as_ref()?.rss_kib.saturating_sub(self.memory_baseline?.rss_before_kib()?);
         Some(grown as f64 * 1024.0 / self.operations.max(1) as f64)
     }
@@ -160,7 +161,7 @@ impl BenchReport {
             let nanos = (!self.latencies.is_empty()).then(|| self.latencies.value_at_quantile(quantile));
             (name, nanos.map(|nanos| nanos as f64 / 1e6))
         };
-        let bytes_each = match self.memory_baseline {
+        let bytes_per_item = match self.memory_baseline {
             Some(MemoryBaseline::Sessions { .. }) => "server_bytes_per_session",
             _ => "server_bytes_per_znode",
         };
@@ -169,7 +170,7 @@ impl BenchReport {
             latency("latency_p50_ms", 0.5),
             latency("latency_p99_ms", 0.99),
             ("ops_per_server_cpu_second", self.ops_per_cpu_second()),
-            (bytes_each, self.bytes_each()),
+            (bytes_per_item, self.bytes_per_item()),
         ];
         // Drop zero values, for which no ratio can be computed.
         metrics.into_iter().filter_map(|(name, value)| Some((name, value.filter(|value| *value > 0.0)?))).collect()
@@ -206,8 +207,8 @@ impl BenchReport {
             }
             let (rss, peak) = (server.rss_kib as f64 / 1024.0, server.peak_rss_kib as f64 / 1024.0);
             let _ = write!(out, "\n  memory      RSS {rss:.1} MiB, peak {peak:.1} MiB");
-            if let (Some(bytes), Some(made)) = (self.bytes_each(), self.memory_baseline) {
-                let _ = write!(out, ", {bytes:.0} bytes per {}", made.noun());
+            if let (Some(bytes), Some(baseline)) = (self.bytes_per_item(), self.memory_baseline) {
+                let _ = write!(out, ", {bytes:.0} bytes per {}", baseline.noun());
             }
         }
         out
@@ -231,7 +232,8 @@ impl BenchReport {
     pub(super) fn json(&self) -> Value {
         let [p50, p99, p999, max] = self.quantiles_ms().map(|(_, ms)| ms);
         let latency = json!({ "p50": p50, "p99": p99, "p999": p999, "max": max });
-        let bytes_each = |noun| self.memory_baseline.filter(|made| made.noun() == noun).and_then(|_| self.bytes_each());
+        let bytes_per_item =
+            |noun| self.memory_baseline.filter(|baseline| baseline.noun() == noun).and_then(|_| self.bytes_per_item());
         let server = self.server.as_ref().map(|server| {
             json!({
                 "cpu_seconds": server.cpu.as_secs_f64(),
@@ -240,8 +242,8 @@ impl BenchReport {
                 "rss_kib": server.rss_kib,
                 "peak_rss_kib": server.peak_rss_kib,
                 "rss_before_kib": self.memory_baseline.and_then(MemoryBaseline::rss_before_kib),
-                "bytes_per_znode": bytes_each("znode"),
-                "bytes_per_session": bytes_each("session"),
+                "bytes_per_znode": bytes_per_item("znode"),
+                "bytes_per_session": bytes_per_item("session"),
             })
         });
         json!({
@@ -250,13 +252,13 @@ impl BenchReport {
             "connections": self.connections,
             "depth": self.depth,
             "size": self.size,
-            "rate": self.open_loop.as_ref().map(|due| due.rate),
+            "rate": self.open_loop.as_ref().map(|open_loop| open_loop.rate),
             "seconds": self.elapsed.as_secs_f64(),
             "operations": self.operations,
             "ops_per_second": self.rate(),
             "latency_ms": if self.latencies.is_empty() { Value::Null } else { latency },
             "longest_pause_ms": self.longest_pause.map(in_ms),
-            "late": self.open_loop.as_ref().map(|due| due.late),
+            "late": self.open_loop.as_ref().map(|open_loop| open_loop.late),
             "errors": self.errors,
             "server": server,
         })

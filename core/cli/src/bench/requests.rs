@@ -4,14 +4,14 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{Call, Client, Created, Error};
+use menagerie_core::client::{Call, Client, CreatedNode, Error};
 use menagerie_core::wire::{CreateMode, Stat};
 
-use super::options::{BenchOptions, Workload};
+use super::options::{BenchOptions, BenchWorkload};
 
 /// The request generator of one connection. The same options and seed produce the same sequence.
 pub(super) struct RequestGenerator {
-    workload: Workload,
+    workload: BenchWorkload,
     /// The fraction of reads in `mixed`, as `(reads, total)`.
     read_fraction: (u32, u32),
     keys: Arc<[String]>,
@@ -28,7 +28,7 @@ pub(super) struct RequestGenerator {
 impl RequestGenerator {
     pub(super) fn new(
         options: &BenchOptions,
-        workload: Workload,
+        workload: BenchWorkload,
         keys: Arc<[String]>,
         data: &Bytes,
         directory: String,
@@ -48,13 +48,17 @@ impl RequestGenerator {
     }
 
     /// Sends the next request through `client`.
-    pub(super) fn send_next(&mut self, client: &Client) -> PendingRequest {
+    pub(super) fn send_next(&mut self, client: &Client) -> PendingBenchRequest {
         match self.choose() {
-            RequestSpec::Get(path) => PendingRequest::Get(client.get_data(path)),
-            RequestSpec::Set(path, data) => PendingRequest::Set(client.set_data(path, data.clone(), -1)),
+            RequestSpec::Get(path) => PendingBenchRequest::Get(client.get_data(path)),
+            RequestSpec::Set(path, data) => PendingBenchRequest::Set(client.set_data(path, data.clone(), -1)),
             RequestSpec::Create(path, data, mode) => {
                 let call = client.create(path, data.clone(), mode);
-                if mode.is_ephemeral() { PendingRequest::Ephemeral(call) } else { PendingRequest::Create(call) }
+                if mode.is_ephemeral() {
+                    PendingBenchRequest::Ephemeral(call)
+                } else {
+                    PendingBenchRequest::Create(call)
+                }
             }
         }
     }
@@ -62,19 +66,19 @@ impl RequestGenerator {
     /// Chooses the next request without sending it.
     pub(super) fn choose(&mut self) -> RequestSpec<'_> {
         let read = match self.workload {
-            Workload::Get => true,
-            Workload::Mixed => self.rng.u32(0..self.read_fraction.1) < self.read_fraction.0,
-            Workload::Create => {
+            BenchWorkload::Get => true,
+            BenchWorkload::Mixed => self.rng.u32(0..self.read_fraction.1) < self.read_fraction.0,
+            BenchWorkload::Create => {
                 self.path.clone_from(&self.directory);
                 let _ = write!(self.path, "/n{}", self.created);
                 self.created += 1;
                 return RequestSpec::Create(&self.path, &self.data, CreateMode::Persistent);
             }
-            Workload::Ephemeral => {
+            BenchWorkload::Ephemeral => {
                 self.path = format!("{}/e-", self.directory);
                 return RequestSpec::Create(&self.path, &self.data, CreateMode::EphemeralSequential);
             }
-            Workload::Set | Workload::Watch => false,
+            BenchWorkload::Set | BenchWorkload::Watch => false,
         };
         let key = &self.keys[self.rng.usize(0..self.keys.len())];
         if read { RequestSpec::Get(key) } else { RequestSpec::Set(key, &self.data) }
@@ -90,18 +94,18 @@ pub(super) enum RequestSpec<'a> {
 }
 
 /// A request in flight.
-pub(super) enum PendingRequest {
+pub(super) enum PendingBenchRequest {
     Get(Call<(Bytes, Stat)>),
     Set(Call<Stat>),
-    Create(Call<Created>),
-    /// The create of the `ephemeral` workload. A delete follows its reply.
-    Ephemeral(Call<Created>),
+    Create(Call<CreatedNode>),
+    /// The create request of the `ephemeral` workload. Its reply triggers a delete of the new znode.
+    Ephemeral(Call<CreatedNode>),
     Delete(Call<()>),
 }
 
-impl PendingRequest {
+impl PendingBenchRequest {
     /// Waits for the reply. Returns a follow-up request if one is needed to complete the operation. Cancel safe.
-    pub(super) async fn wait_for_reply(&mut self, client: &Client) -> Result<Option<PendingRequest>, Error> {
+    pub(super) async fn wait_for_reply(&mut self, client: &Client) -> Result<Option<PendingBenchRequest>, Error> {
         match self {
             Self::Get(call) => call.await.map(drop)?,
             Self::Set(call) => call.await.map(drop)?,

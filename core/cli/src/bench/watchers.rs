@@ -18,7 +18,7 @@ use super::load::{count_error, histogram};
 use super::options::BenchOptions;
 use super::process::ProcessSet;
 use super::report::BenchReport;
-use super::window::{MeasurementWindow, WindowStats};
+use super::window::{MeasurementStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
 
 /// Delay before the next change after a failed one.
@@ -52,7 +52,7 @@ pub(super) async fn run(
         change(client, &path, data, &tracker, window.clone()),
     );
     let results = tasks.join_all().await;
-    let WindowStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
+    let MeasurementStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, "watch", histogram()?, elapsed, cost);
     report.operations = events.load(Ordering::Relaxed);
     report.add(&histogram()?, errors);
@@ -68,14 +68,17 @@ async fn prepare(
     client: &Client,
     bench_root: &BenchRoot,
     data: &Bytes,
-) -> Result<Vec<Watcher>, BenchError> {
-    let made = bench_root.create_keys(client, 1, data).await;
-    made.map_err(|error| server_error(options, "create the watched znode", error))?;
+) -> Result<Vec<WatcherConnection>, BenchError> {
+    let result = bench_root.create_keys(client, 1, data).await;
+    result.map_err(|error| server_error(options, "create the watched znode", error))?;
     let mut watchers = Vec::new();
     for _ in 0..options.connections {
         let client = connect(options).await?;
         let watch = client.watch(&bench_root.key(0), AddWatchMode::Persistent).await;
-        watchers.push(Watcher { watch: watch.map_err(|error| server_error(options, "watch a znode", error))?, client });
+        watchers.push(WatcherConnection {
+            watch: watch.map_err(|error| server_error(options, "watch a znode", error))?,
+            client,
+        });
     }
     Ok(watchers)
 }
@@ -161,12 +164,12 @@ impl FanOutTracker {
 }
 
 /// A connection and its persistent watch.
-struct Watcher {
+struct WatcherConnection {
     watch: PersistentWatch,
     client: Client,
 }
 
-impl Watcher {
+impl WatcherConnection {
     /// Records the latency from each change to its event until the measurement ends.
     async fn listen(
         mut self,

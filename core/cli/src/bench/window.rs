@@ -26,22 +26,22 @@ pub(super) struct MeasurementWindow {
 }
 
 /// The duration, longest pause and server cost of a completed measurement window.
-pub(super) struct WindowStats {
+pub(super) struct MeasurementStats {
     pub(super) elapsed: Duration,
-    /// Longest interval without a reply, accurate to a few milliseconds.
+    /// Longest interval in which no operation succeeded, accurate to a few milliseconds.
     pub(super) longest_pause: Duration,
     pub(super) cost: Option<ServerCost>,
 }
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
 /// requests.
-pub(super) struct WindowController(watch::Sender<bool>);
+pub(super) struct MeasurementController(watch::Sender<bool>);
 
 impl MeasurementWindow {
     /// Creates a window that is not open yet, and its controller.
-    pub(super) fn new() -> (Self, WindowController) {
+    pub(super) fn new() -> (Self, MeasurementController) {
         let (sender, is_over) = watch::channel(false);
-        (Self { is_open: Arc::default(), is_over }, WindowController(sender))
+        (Self { is_open: Arc::default(), is_over }, MeasurementController(sender))
     }
 
     /// Returns whether replies currently count towards the results.
@@ -62,7 +62,7 @@ impl MeasurementWindow {
     }
 }
 
-impl WindowController {
+impl MeasurementController {
     /// Opens the window after the warm-up, shows progress until the time is up or an interrupt arrives, and closes the
     /// window. Returns `None` if interrupted during the warm-up.
     pub(super) async fn measure(
@@ -72,7 +72,7 @@ impl WindowController {
         ops: &AtomicU64,
         server: Option<&ProcessSet>,
         interrupt: &mut InterruptCounter,
-    ) -> Option<WindowStats> {
+    ) -> Option<MeasurementStats> {
         tokio::select! {
             () = tokio::time::sleep(Duration::from_secs(options.warmup)) => {}
             () = interrupt.wait_for_count(1) => {
@@ -93,7 +93,7 @@ impl WindowController {
         let (elapsed, after) = (began.elapsed(), usage(server));
         self.0.send_replace(true);
         let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
-        Some(WindowStats { elapsed, longest_pause, cost })
+        Some(MeasurementStats { elapsed, longest_pause, cost })
     }
 }
 

@@ -10,8 +10,8 @@ pub(super) fn jaas(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -
     let mut text = String::new();
     if variables.take_bool(&["ZOO_ENABLE_AUTH"])? == Some(true) {
         settings.set("authProvider.sasl", Some("org.apache.zookeeper.server.auth.SASLAuthenticationProvider"));
-        // Bitnami's image protects the root with an ACL instead. With neither, `ZOO_ENABLE_AUTH` would still admit
-        // unauthenticated clients.
+        // Require SASL for every session, or `ZOO_ENABLE_AUTH` would still admit unauthenticated clients. Bitnami's
+        // image protects the root znode with an ACL instead.
         settings.set_default("sessionRequireClientSASLAuth", "true");
         text += &server_section(variables, "Server", "ZOO_SERVER")?;
         text.extend(client_section(variables, "Client", "ZOO_CLIENT")?);
@@ -35,8 +35,8 @@ fn server_section(variables: &mut EnvVariables, name: &str, prefix: &str) -> Res
     let (user_count, password_count) = (split_list(&users).count(), split_list(&passwords).count());
     if user_count == 0 || user_count != password_count {
         return Err(contradiction(format!(
-            "{prefix}_USERS lists {user_count} and {prefix}_PASSWORDS {password_count}: give at least one user and a password for \
-             each; commas, semicolons and spaces separate them"
+            "{prefix}_USERS lists {user_count} and {prefix}_PASSWORDS {password_count}: give at least one user and a \
+             password for each; commas, semicolons and spaces separate them"
         )));
     }
     let entries = split_list(&users).zip(split_list(&passwords));

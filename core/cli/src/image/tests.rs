@@ -63,14 +63,15 @@ fn an_ensemble_with_only_a_secure_port_gets_no_plain_one() {
 fn passwords_come_from_files_unchanged_and_stay_private() {
     let (home, password) = (tempdir().unwrap(), "#ä\\\"🦊");
     fs::write(home.path().join("secret"), format!("{password}\n")).unwrap();
-    let variables = "ZOO_TLS_CLIENT_ENABLE=true|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k.p12|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE=~/secret|\
-        ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=ann@app|ZOO_SERVER_PASSWORDS_FILE=~/secret|ZOO_ENABLE_QUORUM_AUTH=yes|\
-        ZOO_QUORUM_SERVER_USERS=zk|ZOO_QUORUM_SERVER_PASSWORDS=p|ZOO_QUORUM_LEARNER_USER=zk|ZOO_QUORUM_LEARNER_PASSWORD=p";
+    let variables = "ZOO_TLS_CLIENT_ENABLE=true|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k.p12|\
+                     ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE=~/secret|ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=ann@app|\
+                     ZOO_SERVER_PASSWORDS_FILE=~/secret|ZOO_ENABLE_QUORUM_AUTH=yes|ZOO_QUORUM_SERVER_USERS=zk|\
+                     ZOO_QUORUM_SERVER_PASSWORDS=p|ZOO_QUORUM_LEARNER_USER=zk|ZOO_QUORUM_LEARNER_PASSWORD=p";
     let config = configured(&home, variables).unwrap();
     assert_eq!(config.tls.client_address.unwrap().port(), 3181);
     assert_eq!(config.tls.clients.key_store.unwrap().password, password.into());
     assert_eq!(config.auth.enforced_schemes, ["sasl"]);
-    assert!(config.quorum.logins.unwrap().is_required);
+    assert!(config.quorum.auth.unwrap().is_required);
     let users = config.sasl.unwrap().users;
     let mut expected = users.clone();
     expected.set("ann@app", password);

@@ -1,5 +1,5 @@
-//! Reads environment variables under the names of either image. Each `NAME` can also be given as a file, in
-//! `NAME_FILE`.
+//! Reads the environment variables of the official ZooKeeper image and of Bitnami's image. The value of `NAME` can also
+//! be read from the file that `NAME_FILE` names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +8,7 @@ use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 const ORIGIN: &str = "environment";
 
-/// Variables of the two images that do not apply to Menagerie and are ignored without a warning.
+/// Variables of the official and Bitnami images that do not apply to Menagerie and are ignored without a warning.
 const IGNORED: [&str; 5] = ["ZOO_HEAP_SIZE", "ZOO_LOG_DIR", "ZOO_LOG4J_PROP", "ZOO_FIPS_MODE", "ZOO_HC_TIMEOUT"];
 
 /// The environment variables that have not been consumed yet. An empty value counts as unset.

@@ -31,20 +31,20 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'stat
         write!(writer, "{} ", now.strftime("%Y-%m-%d %H:%M:%S,%3f"))?;
         // Tools that parse ZooKeeper's audit log match on this logger name.
         write!(writer, "{} audit.Slf4jAuditLogger: ", event.metadata().level())?;
-        let mut fields = FieldWriter { writer, separator: "", written: Ok(()) };
+        let mut fields = AuditFieldWriter { writer, separator: "", written: Ok(()) };
         event.record(&mut fields);
         fields.written?;
         writeln!(fields.writer)
     }
 }
 
-struct FieldWriter<'a> {
+struct AuditFieldWriter<'a> {
     writer: Writer<'a>,
     separator: &'static str,
     written: fmt::Result,
 }
 
-impl Visit for FieldWriter<'_> {
+impl Visit for AuditFieldWriter<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.record_debug(field, &format_args!("{value}"));
     }

@@ -34,26 +34,26 @@ type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Installs the global subscriber.
 ///
-/// `default` is the log filter to use unless the environment variable `MENAGERIE_LOG` sets one. The audit log is not
-/// subject to that filter. It goes to its configured file, or to standard error if there is none.
+/// `default_filter` is the log filter to use unless the environment variable `MENAGERIE_LOG` sets one. The audit log is
+/// not subject to that filter. It goes to its configured file, or to standard error if there is none.
 ///
 /// # Errors
 /// Returns [`AuditFileError`] if the audit log file cannot be opened. The regular log is still set up.
 ///
 /// # Panics
 /// Panics if a global subscriber is already installed.
-pub fn set_up(format: LogFormat, default: &str, audit: Option<&AuditConfig>) -> Result<(), AuditFileError> {
+pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfig>) -> Result<(), AuditFileError> {
     let (audit, failed) = match audit.map(|audit| open_audit_layer(audit, format)).transpose() {
         Ok(audit) => (audit, Ok(())),
         Err(error) => (None, Err(error)),
     };
-    let layers: Vec<BoxedLayer> = [Some(stderr_layer(format, default)), audit].into_iter().flatten().collect();
+    let layers: Vec<BoxedLayer> = [Some(stderr_layer(format, default_filter)), audit].into_iter().flatten().collect();
     tracing_subscriber::registry().with(layers).init();
     failed
 }
 
-fn stderr_layer(format: LogFormat, default: &str) -> BoxedLayer {
-    let filter = EnvFilter::try_from_env("MENAGERIE_LOG").unwrap_or_else(|_| EnvFilter::new(default));
+fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
+    let filter = EnvFilter::try_from_env("MENAGERIE_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
     let filter = filter.and(filter_fn(|metadata| metadata.target() != AuditConfig::TARGET));
     let layer = fmt::layer().with_writer(io::stderr);
     match format {

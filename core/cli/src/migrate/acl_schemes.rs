@@ -10,28 +10,28 @@ use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
 
 use super::files;
-use super::findings::Finding;
-use super::server_info::Implementation;
-use super::severity::Severity;
+use super::findings::MigrationFinding;
+use super::server_info::ServerImplementation;
+use super::severity::FindingSeverity;
 use super::survey::EnsembleSurvey;
 
 /// The znodes whose ACLs use a particular scheme.
-struct SchemeUsage {
+struct AclSchemeUsage {
     count: usize,
     /// The path of one such znode, as an example.
     path: String,
 }
 
-/// Returns a blocker for each unsupported scheme in use.
+/// Returns a blocker for each ACL scheme that is in use but would be unavailable.
 ///
-/// All members have the same tree, so the first local member with readable files is enough. If no member's files are
-/// readable, returns blockers for that instead, because such a member could not be restarted.
-pub(super) fn find(survey: &EnsembleSurvey) -> Vec<Finding> {
+/// All members have the same tree, so the first local member with readable files is enough. If no local member's files
+/// are readable, returns a blocker for each of them instead, because such a member could not be restarted.
+pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let mut unreadable = Vec::new();
     for (id, local) in &survey.local {
         match files::recover(&local.config) {
             Ok(recovered) => return schemes(&local.config, &recovered.tree),
-            Err(why) => unreadable.push(unrecoverable_finding(*id, &why)),
+            Err(reason) => unreadable.push(unrecoverable_finding(*id, &reason)),
         }
     }
     unreadable
@@ -39,15 +39,15 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<Finding> {
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose
 /// transactions, and, when migrating to Menagerie, the same ACL blockers as [`find`].
-pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: Implementation) -> Vec<Finding> {
+pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
-        Ok(tree) if goal == Implementation::Menagerie => schemes(config, &tree),
+        Ok(tree) if goal == ServerImplementation::Menagerie => schemes(config, &tree),
         Ok(_) => Vec::new(),
-        Err(why) => vec![unrecoverable_finding(id, &why)],
+        Err(reason) => vec![unrecoverable_finding(id, &reason)],
     }
 }
 
-fn schemes(config: &ServerConfig, tree: &DataTree) -> Vec<Finding> {
+fn schemes(config: &ServerConfig, tree: &DataTree) -> Vec<MigrationFinding> {
     // With `skipACL`, ACLs are not enforced, so no client can lose access.
     if config.auth.skip_acl {
         return Vec::new();
@@ -55,36 +55,38 @@ fn schemes(config: &ServerConfig, tree: &DataTree) -> Vec<Finding> {
     unsupported_schemes(tree, config).into_iter().map(|(scheme, usage)| scheme_finding(&scheme, &usage)).collect()
 }
 
-pub(super) fn unrecoverable_finding(id: i64, why: &str) -> Finding {
-    Finding {
-        severity: Severity::Blocker,
+pub(super) fn unrecoverable_finding(id: i64, reason: &str) -> MigrationFinding {
+    MigrationFinding {
+        severity: FindingSeverity::Blocker,
         member: Some(id),
-        description: format!("Menagerie could not start from this member's files: {why}"),
+        description: format!("Menagerie could not start from this member's files: {reason}"),
         remedy: "fix this before stopping the member, then run the check again".to_owned(),
     }
 }
 
-/// Message parts for an unavailable scheme: the reason and the remedy.
+/// The reason and the remedy to report for an ACL scheme that Menagerie does not implement.
 const UNKNOWN_SCHEME: (&str, &str) =
     ("Menagerie does not support", "change these ACLs to digest or ip, and give the clients matching credentials");
 const SASL_DISABLED: (&str, &str) = (
     "this zoo.cfg does not enable",
-    "the scheme is enabled by JVM flags: copy authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider and \
+    "the scheme is enabled by JVM flags: copy \
+     authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider and \
      java.security.auth.login.config=… from the flags into zoo.cfg",
 );
 const TLS_DISABLED: (&str, &str) = (
     "this zoo.cfg does not enable",
-    "the scheme is enabled by JVM flags: copy the client TLS settings (secureClientPort, ssl.*) from the flags into zoo.cfg",
+    "the scheme is enabled by JVM flags: copy the client TLS settings (secureClientPort, ssl.*) from the flags into \
+     zoo.cfg",
 );
 
-fn unsupported_schemes(tree: &DataTree, config: &ServerConfig) -> BTreeMap<String, SchemeUsage> {
+fn unsupported_schemes(tree: &DataTree, config: &ServerConfig) -> BTreeMap<String, AclSchemeUsage> {
     let mut found = BTreeMap::new();
     let mut paths = vec!["/".to_owned()];
     while let Some(path) = paths.pop() {
         let Some(node) = tree.node(&path) else { continue };
         let schemes: BTreeSet<&str> = node.acl().iter().map(|entry| entry.id.scheme.as_str()).collect();
         for scheme in schemes.into_iter().filter(|scheme| *scheme != "world" && !config.auth.has_scheme(scheme)) {
-            let first = || SchemeUsage { count: 0, path: path.clone() };
+            let first = || AclSchemeUsage { count: 0, path: path.clone() };
             found.entry(scheme.to_owned()).or_insert_with(first).count += 1;
         }
         paths.extend(node.children().map(|name| path::join(&path, name)));
@@ -92,15 +94,15 @@ fn unsupported_schemes(tree: &DataTree, config: &ServerConfig) -> BTreeMap<Strin
     found
 }
 
-fn scheme_finding(scheme: &str, usage: &SchemeUsage) -> Finding {
+fn scheme_finding(scheme: &str, usage: &AclSchemeUsage) -> MigrationFinding {
     let znodes = if usage.count == 1 { "1 znode is".to_owned() } else { format!("{} znodes are", usage.count) };
     let (reason, remedy) = match scheme {
         "sasl" => SASL_DISABLED,
         "x509" => TLS_DISABLED,
         _ => UNKNOWN_SCHEME,
     };
-    Finding {
-        severity: Severity::Blocker,
+    MigrationFinding {
+        severity: FindingSeverity::Blocker,
         member: None,
         description: format!(
             "{znodes} protected by the ACL scheme `{scheme}`, which {reason}: clients would lose access to {}",

@@ -1,5 +1,5 @@
 //! `migrate --apply`: replaces this host's members one at a time, checking the whole ensemble before and after each
-//! step. All output goes through [`ProgressReporter`].
+//! step. All output goes through [`MigrationReporter`].
 #![expect(clippy::disallowed_methods, reason = "this operator tool uses the real clock and spawns commands")]
 
 use std::convert::Infallible;
@@ -12,14 +12,14 @@ use menagerie_core::wire::Zxid;
 use tokio::task::spawn_blocking;
 
 use super::collect::{SurveyTargets, collect_survey};
-use super::findings::{self, Finding};
-use super::interrupt::{Aborted, SignalListeners};
+use super::findings::{self, MigrationFinding};
+use super::interrupt::{AbortReason, InterruptListener};
 use super::options::MigrateOptions;
-use super::outcome::{ApplyError, StepResult};
+use super::outcome::{MigrationError, MigrationStepResult};
 use super::plan::{MigrationPlan, MigrationStep, plan};
-use super::reporter::ProgressReporter;
-use super::server_info::{Implementation, is_listening};
-use super::severity::Severity;
+use super::reporter::MigrationReporter;
+use super::server_info::{ServerImplementation, is_listening};
+use super::severity::FindingSeverity;
 use super::survey::EnsembleSurvey;
 use super::{acl_schemes, digests, files, text};
 
@@ -33,20 +33,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn apply(
     options: &MigrateOptions,
     targets: &SurveyTargets,
-    goal: Implementation,
-    reporter: &ProgressReporter,
-) -> Result<(), ApplyError> {
+    goal: ServerImplementation,
+    reporter: &MigrationReporter,
+) -> Result<(), MigrationError> {
     let mut reported_warnings = Vec::new();
-    let mut interrupts = SignalListeners::listen();
-    let idle = |ended| match ended {
-        Aborted::Signal(signal) => {
-            ApplyError::Interrupted { signal, description: "no step was in progress".to_owned() }
+    let mut interrupts = InterruptListener::listen();
+    let to_idle_error = |ended| match ended {
+        AbortReason::Signal(signal) => {
+            MigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        Aborted::Failed(never) => match never {},
+        AbortReason::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
-        let survey = interrupts.run_until_interrupted(surveyed).await.map_err(idle)?;
+        let survey = interrupts.run_until_interrupted(surveyed).await.map_err(to_idle_error)?;
         let plan = plan(&survey, goal, &options.commands);
         let Some(step) = next_local_step(&plan, options.any_order)? else {
             reporter.finished(&plan);
@@ -57,60 +57,69 @@ pub(super) async fn apply(
             found.push(quorum_loss_finding(step.id));
         }
         let local = survey.local.get(&step.id).map(|local| &local.config);
-        found.extend(interrupts.run_until_interrupted(check_files(step.id, local.cloned(), goal)).await.map_err(idle)?);
+        found.extend(
+            interrupts
+                .run_until_interrupted(check_files(step.id, local.cloned(), goal))
+                .await
+                .map_err(to_idle_error)?,
+        );
         if !options.without_digests {
             found.extend(findings::find_digest_blockers(&survey));
         }
         if findings::has_blocker(&found) {
-            return Err(ApplyError::Blocked(found));
+            return Err(MigrationError::Blocked(found));
         }
-        found.retain(|finding| finding.severity == Severity::Warning && !reported_warnings.contains(finding));
+        found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
         reporter.warnings(&found);
         reported_warnings.append(&mut found);
-        StepRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
+        MigrationStepRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
     }
 }
 
-/// Returns the next step for this host, or `None` if all its members have been replaced. Unless `any_order` is set,
-/// fails if a member on another host must go first.
-fn next_local_step(plan: &MigrationPlan, any_order: bool) -> Result<Option<&MigrationStep>, ApplyError> {
+/// Returns the next step for this host, or `None` if all members on this host have been replaced. Unless `any_order` is
+/// set, fails if a member on another host must go first.
+fn next_local_step(plan: &MigrationPlan, any_order: bool) -> Result<Option<&MigrationStep>, MigrationError> {
     let Some(own) = plan.steps.iter().find(|step| step.config.is_some()) else { return Ok(None) };
     match plan.steps.first() {
-        Some(first) if first.id != own.id && !any_order => Err(ApplyError::OtherHostFirst(first.id)),
+        Some(first) if first.id != own.id && !any_order => Err(MigrationError::OtherHostFirst(first.id)),
         _ => Ok(Some(own)),
     }
 }
 
 /// Checks a member's data files on a blocking thread, so that signals are still handled while a large tree loads.
-async fn check_files(id: i64, config: Option<ServerConfig>, goal: Implementation) -> Result<Vec<Finding>, Infallible> {
+async fn check_files(
+    id: i64,
+    config: Option<ServerConfig>,
+    goal: ServerImplementation,
+) -> Result<Vec<MigrationFinding>, Infallible> {
     let Some(config) = config else { return Ok(Vec::new()) };
     let found = spawn_blocking(move || acl_schemes::find_in_files(id, &config, goal)).await;
     Ok(found.unwrap_or_else(|panic| vec![acl_schemes::unrecoverable_finding(id, &panic.to_string())]))
 }
 
-fn quorum_loss_finding(id: i64) -> Finding {
+fn quorum_loss_finding(id: i64) -> MigrationFinding {
     let description = format!("stopping server.{id} would lose the quorum and make the ensemble unavailable");
     let remedy = "bring the missing members back first".to_owned();
-    Finding { severity: Severity::Blocker, member: Some(id), description, remedy }
+    MigrationFinding { severity: FindingSeverity::Blocker, member: Some(id), description, remedy }
 }
 
 /// Executes one step of the plan.
-struct StepRunner<'a> {
+struct MigrationStepRunner<'a> {
     step: &'a MigrationStep,
     /// The member's configuration, if the member is on this host.
     local: Option<&'a ServerConfig>,
-    goal: Implementation,
+    goal: ServerImplementation,
     options: &'a MigrateOptions,
     targets: &'a SurveyTargets,
-    reporter: &'a ProgressReporter,
+    reporter: &'a MigrationReporter,
 }
 
-impl StepRunner<'_> {
+impl MigrationStepRunner<'_> {
     fn timeout(&self) -> Duration {
         Duration::from_secs(self.options.timeout)
     }
 
-    async fn run(&self, interrupts: &mut SignalListeners) -> Result<(), ApplyError> {
+    async fn run(&self, interrupts: &mut InterruptListener) -> Result<(), MigrationError> {
         self.reporter.step_started(self.step, self.goal);
         let stopped = async {
             self.shell("stop", &self.step.stop).await?;
@@ -127,15 +136,15 @@ impl StepRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: Aborted<String>, started: bool) -> ApplyError {
+    fn to_error(&self, ended: AbortReason<String>, started: bool) -> MigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
         match ended {
-            Aborted::Failed(description) => {
-                ApplyError::StepFailed { description: format!("server.{id}: {description}"), rollback }
+            AbortReason::Failed(description) => {
+                MigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            Aborted::Signal(signal) => {
+            AbortReason::Signal(signal) => {
                 let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
-                ApplyError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
+                MigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }
         }
     }
@@ -174,19 +183,19 @@ impl StepRunner<'_> {
         let description = format!("recovery from the files in {}", local.data_dir.display());
         self.reporter.action(self.step.id, "check", &description);
         let checked = spawn_blocking(move || files::check(&local)).await.unwrap_or_else(|panic| Err(panic.to_string()));
-        checked.map(drop).map_err(|why| format!("the member is stopped and was not restarted: {why}"))
+        checked.map(drop).map_err(|reason| format!("the member is stopped and was not restarted: {reason}"))
     }
 
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified.
-    async fn wait_until_healthy(&self) -> Result<StepResult, String> {
+    async fn wait_until_healthy(&self) -> Result<MigrationStepResult, String> {
         let deadline = Instant::now() + self.timeout();
         let mut catch_up = CatchUpState::default();
         loop {
             let survey = collect_survey(self.targets).await;
             match self.check_health(&survey, &mut catch_up) {
                 Ok(result) => return Ok(result),
-                Err(why) if Instant::now() > deadline => {
-                    return Err(format!("{} s after `{}`: {why}", self.options.timeout, self.step.start));
+                Err(reason) if Instant::now() > deadline => {
+                    return Err(format!("{} s after `{}`: {reason}", self.options.timeout, self.step.start));
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
@@ -194,40 +203,44 @@ impl StepRunner<'_> {
     }
 
     /// Checks whether the restarted member is healthy. The error describes the first condition that is not met yet.
-    fn check_health(&self, survey: &EnsembleSurvey, catch_up: &mut CatchUpState) -> Result<StepResult, String> {
+    fn check_health(
+        &self,
+        survey: &EnsembleSurvey,
+        catch_up: &mut CatchUpState,
+    ) -> Result<MigrationStepResult, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
         let member = survey.members.get(&self.step.id).ok_or("it is no longer in the member list")?;
-        let answer = member.info().ok_or("it is not serving requests; see its log")?;
-        if answer.implementation != self.goal {
+        let info = member.info().ok_or("it is not serving requests; see its log")?;
+        if info.implementation != self.goal {
             return Err(format!(
                 "it is running {}, not {}: is that the right start command?",
-                answer.implementation, self.goal
+                info.implementation, self.goal
             ));
         }
-        if answer.zxid < target {
-            return Err(format!("it is at zxid {} and has not caught up to {target}", answer.zxid));
+        if info.zxid < target {
+            return Err(format!("it is at zxid {} and has not caught up to {target}", info.zxid));
         }
         // The mismatch count must be equal in two consecutive checks. A member that does not report it counts as 0, and
         // is still checked twice.
-        let mismatches = answer.digest_mismatches().unwrap_or(0);
+        let mismatches = info.digest_mismatches().unwrap_or(0);
         if catch_up.mismatches.replace(mismatches) != Some(mismatches) {
             return Err(
                 "its tree digest has not yet settled on the leader's (zk_digest_mismatches_count is rising)".to_owned()
             );
         }
         let found = findings::find(survey, self.goal);
-        if let Some(finding) = found.iter().find(|finding| finding.severity == Severity::Blocker) {
+        if let Some(finding) = found.iter().find(|finding| finding.severity == FindingSeverity::Blocker) {
             let prefix = finding.member.map(|id| format!("server.{id}: ")).unwrap_or_default();
             return Err(format!("{prefix}{} (action: {})", finding.description, finding.remedy));
         }
         let compared_at = digests::compared_at(survey, self.step.id, leader);
         if compared_at.unwrap_or(0) == 0 && !self.options.without_digests {
-            return Err("its tree could not be compared: `hash` lists a digest for every 128th zxid, and it has none in common \
-                with the other members. Retry after 128 more writes, or pass --without-digests"
+            return Err("its tree could not be compared: `hash` lists a digest for every 128th zxid, and it has none \
+                        in common with the other members. Retry after 128 more writes, or pass --without-digests"
                 .to_owned());
         }
-        Ok(StepResult { mode: answer.mode.clone(), zxid: answer.zxid, leader, compared_at })
+        Ok(MigrationStepResult { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Builds a [`EnsembleSurvey`] by reading this host's configuration files and querying all members. Modifies nothing.
+//! Builds an [`EnsembleSurvey`] by reading this host's configuration files and querying the members. Modifies nothing.
 #![expect(clippy::disallowed_methods, reason = "this operator tool reads the real file system")]
 
 use std::collections::BTreeMap;
@@ -11,10 +11,10 @@ use menagerie_core::properties;
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
 use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::wire::HostPort;
-use menagerie_core::wire::ensemble::{self, Ensemble};
+use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 
-use super::server_info::{ServerState, query_server};
-use super::survey::{DiskUsage, EnsembleSurvey, LocalMember, MemberStatus};
+use super::server_info::{ServerQueryResult, query_server};
+use super::survey::{DiskUsage, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 
 /// The configuration files and addresses to survey, from the command line.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub(super) async fn collect_survey(targets: &SurveyTargets) -> EnsembleSurvey {
             (None, Some(address)) if targets.addresses.is_empty() => {
                 (Some(address.clone()), query_server(&targets.client, address).await)
             }
-            (None, _) => (None, ServerState::Unreachable("its client port is unknown".to_owned())),
+            (None, _) => (None, ServerQueryResult::Unreachable("its client port is unknown".to_owned())),
         };
         members.insert(*id, MemberStatus { role: member.role, address, state });
     }
@@ -64,30 +64,30 @@ pub(super) async fn collect_survey(targets: &SurveyTargets) -> EnsembleSurvey {
 
 /// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the
 /// address.
-fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &ServerState) -> bool {
+fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &ServerQueryResult) -> bool {
     match state {
-        ServerState::Serving(answer) if answer.conf.is_some() => answer.conf.as_ref().is_some_and(|conf| conf.id == id),
+        ServerQueryResult::Serving(info) if info.conf.is_some() => info.conf.as_ref().is_some_and(|conf| conf.id == id),
         _ => known == Some(address),
     }
 }
 
 /// Returns the membership with the highest version among the servers that answered `conf`.
-fn running_ensemble(responses: &[(HostPort, ServerState)]) -> Option<Ensemble> {
+fn running_ensemble(responses: &[(HostPort, ServerQueryResult)]) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
-        ServerState::Serving(answer) => answer.conf.as_ref()?.ensemble.clone(),
-        ServerState::NotServing(_) | ServerState::Unreachable(_) => None,
+        ServerQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.clone(),
+        ServerQueryResult::NotServing(_) | ServerQueryResult::Unreachable(_) => None,
     });
     lists.max_by_key(|ensemble| ensemble.version)
 }
 
 /// Returns the client addresses of the standalone servers on this host.
-fn standalone_addresses(local: &BTreeMap<i64, LocalMember>, tls: bool) -> Vec<HostPort> {
+fn standalone_addresses(local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> Vec<HostPort> {
     let standalone = local.values().filter(|local| local.config.ensemble.is_none());
     standalone.filter_map(|local| local_client_address(local, tls).map(connectable_address)).collect()
 }
 
 /// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
-fn local_client_address(local: &LocalMember, tls: bool) -> Option<SocketAddr> {
+fn local_client_address(local: &LocalMemberInfo, tls: bool) -> Option<SocketAddr> {
     let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
     if tls { secure.or(plain) } else { plain.or(secure) }
 }
@@ -101,12 +101,12 @@ fn connectable_address(address: SocketAddr) -> HostPort {
 ///
 /// A member with no client address in the list is assumed to use the same port as the local members, unless it shares
 /// its host with another member.
-fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, LocalMember>, tls: bool) -> BTreeMap<i64, HostPort> {
+fn addresses(ensemble: &EnsembleConfig, local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> BTreeMap<i64, HostPort> {
     let own = local.values().find_map(|local| local_client_address(local, tls));
     // The member list contains only plaintext ports, so it is of no use when querying a secure port.
     let is_listed = local.values().all(|local| local_client_address(local, tls) == local.config.client_address);
     let port = own.map_or(DEFAULT_CLIENT_PORT, |address| address.port());
-    let of_member = |(id, member): (&i64, &ensemble::Member)| {
+    let of_member = |(id, member): (&i64, &ensemble::ConfiguredMember)| {
         let peer = member.addresses.first()?;
         if let Some(address) = local.get(id).and_then(|local| local_client_address(local, tls)) {
             // With TLS, use the host name from the member list: certificates rarely cover the loopback address.
@@ -116,7 +116,8 @@ fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, LocalMember>, tls: bool)
                 if tls && address.ip().is_unspecified() { named } else { connectable_address(address) },
             ));
         }
-        let is_same_host = |other: &&ensemble::Member| other.addresses.iter().any(|address| address.host == peer.host);
+        let is_same_host =
+            |other: &&ensemble::ConfiguredMember| other.addresses.iter().any(|address| address.host == peer.host);
         let neighbours = ensemble.members.values().filter(is_same_host).count();
         let guess = || (neighbours == 1).then(|| HostPort { host: peer.host.clone(), port });
         let client = member.client.clone().filter(|_| is_listed).or_else(guess)?;
@@ -127,20 +128,20 @@ fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, LocalMember>, tls: bool)
     ensemble.members.iter().filter_map(of_member).collect()
 }
 
-fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMember>, Vec<(PathBuf, String)>) {
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberInfo>, Vec<(PathBuf, String)>) {
     let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
     for file in files {
         match read_file(file) {
             Ok((id, found)) => {
                 local.insert(id, found);
             }
-            Err(why) => invalid_files.push((file.clone(), why)),
+            Err(reason) => invalid_files.push((file.clone(), reason)),
         }
     }
     (local, invalid_files)
 }
 
-fn read_file(file: &Path) -> Result<(i64, LocalMember), String> {
+fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     // Make the path absolute, because it is passed to commands that may run in another directory.
     let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
@@ -148,11 +149,11 @@ fn read_file(file: &Path) -> Result<(i64, LocalMember), String> {
     let keys = properties::parse(&text).map_err(|error| error.to_string())?;
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let id = config.server_id.unwrap_or(0);
-    let disk = disk_use(&config);
-    Ok((id, LocalMember { file, config, keys, disk }))
+    let disk = disk_usage(&config);
+    Ok((id, LocalMemberInfo { file, config, keys, disk }))
 }
 
-fn disk_use(config: &ServerConfig) -> DiskUsage {
+fn disk_usage(config: &ServerConfig) -> DiskUsage {
     let mut found = DiskUsage::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
     for directory in if data == logs { vec![&data] } else { vec![&data, &logs] } {
@@ -194,18 +195,18 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn local(id: i64, port: u16, list: Option<&Ensemble>) -> BTreeMap<i64, LocalMember> {
+    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberInfo> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        BTreeMap::from([(id, LocalMember { file, config, keys: Vec::new(), disk: DiskUsage::default() })])
+        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk: DiskUsage::default() })])
     }
 
     /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.
     #[test]
     fn client_port_is_not_guessed_for_members_sharing_a_host() {
         let known = |list: &str| {
-            let list: Ensemble = list.parse().unwrap();
+            let list: EnsembleConfig = list.parse().unwrap();
             let known = addresses(&list, &local(1, 2191, Some(&list)), false);
             known.into_iter().map(|(id, address)| format!("{id} {address}")).collect::<Vec<_>>()
         };
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn tls_queries_use_host_names_and_the_secure_port() {
-        let list: Ensemble = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nversion=0".parse().unwrap();
+        let list: EnsembleConfig = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nversion=0".parse().unwrap();
         let mut local = local(1, 2181, Some(&list));
         local.get_mut(&1).unwrap().config.tls.client_address = Some(([0, 0, 0, 0], 2281).into());
         assert!(addresses(&list, &local, true).values().map(ToString::to_string).eq(["a:2281", "b:2281"]));
@@ -229,6 +230,6 @@ mod tests {
             standalone_addresses(&local(0, 2181, None), false),
             [HostPort { host: "127.0.0.1".to_owned(), port: 2181 }]
         );
-        assert_eq!(standalone_addresses(&local(1, 2181, Some(&Ensemble::default())), false), []);
+        assert_eq!(standalone_addresses(&local(1, 2181, Some(&EnsembleConfig::default())), false), []);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::server_info::Implementation;
+use super::server_info::ServerImplementation;
 
 /// Command templates for stopping and starting members of either implementation.
 #[derive(Clone, Debug, clap::Args)]
@@ -23,19 +23,19 @@ pub struct ServiceCommands {
 
 impl ServiceCommands {
     /// Returns the command that stops member `id` when it runs the given implementation.
-    pub(super) fn stop(&self, implementation: Implementation, id: i64, config: Option<&Path>) -> String {
+    pub(super) fn stop(&self, implementation: ServerImplementation, id: i64, config: Option<&Path>) -> String {
         let template = match implementation {
-            Implementation::Apache => &self.stop_apache,
-            Implementation::Menagerie => &self.stop_menagerie,
+            ServerImplementation::Apache => &self.stop_apache,
+            ServerImplementation::Menagerie => &self.stop_menagerie,
         };
         fill(template, id, config)
     }
 
     /// Returns the command that starts member `id` with the given implementation.
-    pub(super) fn start(&self, implementation: Implementation, id: i64, config: Option<&Path>) -> String {
+    pub(super) fn start(&self, implementation: ServerImplementation, id: i64, config: Option<&Path>) -> String {
         let template = match implementation {
-            Implementation::Apache => &self.start_apache,
-            Implementation::Menagerie => &self.start_menagerie,
+            ServerImplementation::Apache => &self.start_apache,
+            ServerImplementation::Menagerie => &self.start_menagerie,
         };
         fill(template, id, config)
     }

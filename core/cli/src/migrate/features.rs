@@ -1,6 +1,6 @@
 //! Detects `zoo.cfg` keys that enable ZooKeeper features which Menagerie lacks or implements differently.
 
-use super::severity::Severity::{self, Blocker, Warning};
+use super::severity::FindingSeverity::{self, Blocker, Warning};
 
 /// A ZooKeeper feature that affects a migration, and the key that enables it.
 struct IncompatibleFeature {
@@ -8,7 +8,7 @@ struct IncompatibleFeature {
     key: &'static str,
     /// Returns whether a value of the key enables the feature.
     is_enabled: fn(&str) -> bool,
-    severity: Severity,
+    severity: FindingSeverity,
     description: &'static str,
     remedy: &'static str,
 }
@@ -52,7 +52,7 @@ const FEATURES: &[IncompatibleFeature] = &[
 /// Returns `(severity, "key=value", description, remedy)` for each key that enables an incompatible feature.
 pub(super) fn find_incompatible(
     keys: &[(String, String)],
-) -> impl Iterator<Item = (Severity, String, &'static str, &'static str)> {
+) -> impl Iterator<Item = (FindingSeverity, String, &'static str, &'static str)> {
     keys.iter().filter_map(|(key, value)| {
         let feature = FEATURES.iter().find(|feature| key_matches(feature.key, key) && (feature.is_enabled)(value))?;
         Some((feature.severity, format!("{key}={value}"), feature.description, feature.remedy))

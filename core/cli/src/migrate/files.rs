@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::state::tree::DataTree;
-use menagerie_core::storage::{Disk, RealDisk, RecoverOptions, Recovered, recover_from_snapshot, snapshot_files};
+use menagerie_core::storage::{Disk, RealDisk, RecoverOptions, RecoveredData, recover_from_snapshot, snapshot_files};
 
 /// Recovers the tree from the newest readable snapshot and the log after it. The log is needed because the newest
 /// snapshot can be months old.
 ///
 /// # Errors
 /// If no snapshot can be recovered, returns the error for the newest one, or a message that there is none.
-pub(super) fn recover(config: &ServerConfig) -> Result<Recovered, String> {
+pub(super) fn recover(config: &ServerConfig) -> Result<RecoveredData, String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
     let options = RecoverOptions { max_entry_bytes: config.max_entry_bytes(), ..RecoverOptions::default() };

@@ -1,15 +1,15 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
-use super::server_info::{Implementation, ServerInfo, ServerState};
-use super::severity::Severity;
-use super::survey::{EnsembleSurvey, LocalMember};
+use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
+use super::severity::FindingSeverity;
+use super::survey::{EnsembleSurvey, LocalMemberInfo};
 use super::{digests, features};
 
 /// A blocker, warning or note produced by the migration checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
+pub(super) struct MigrationFinding {
+    pub(super) severity: FindingSeverity,
     /// The id of the affected member, or `None` if the finding is not specific to one.
     pub(super) member: Option<i64>,
     /// Description of the problem.
@@ -28,21 +28,21 @@ const MAX_LAG: i64 = 10_000;
 /// Disk space for two preallocated log files, in bytes.
 const LOG_SPACE_BYTES: u64 = 2 * (64 << 20);
 
-/// The message for a standalone server. Its remedy follows.
-const ONE_SERVER: &str = "a single server, not an ensemble: the service is down while it is replaced";
-const REPLACE_ONE: &str =
+/// The description of the blocker for a standalone server.
+const STANDALONE_PROBLEM: &str = "a single server, not an ensemble: the service is down while it is replaced";
+const STANDALONE_REMEDY: &str =
     "stop it, then start the other implementation with the same zoo.cfg; both read the same data files";
 
 const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
 
-/// The remedy for a member with a bad tree. Its conditions matter: an empty member that votes, or that is needed for a
-/// quorum, could elect a leader that lacks acknowledged writes.
-const START_EMPTY: &str = "make sure the other members form a quorum without it, stop it, move its data directory aside, and start it with \
-    an empty one, its myid, and db.autocreate=false; it then syncs from the leader";
+/// The remedy for a member whose tree has diverged. The conditions in the text matter: an empty member that votes, or
+/// that is needed for a quorum, could elect a leader that lacks acknowledged writes.
+const RESYNC_REMEDY: &str = "make sure the other members form a quorum without it, stop it, move its data directory \
+    aside, and start it with an empty one, its myid, and db.autocreate=false; it then syncs from the leader";
 
 /// Returns all findings for migrating the ensemble to `goal`, most severe first.
-pub(super) fn find(survey: &EnsembleSurvey, goal: Implementation) -> Vec<Finding> {
-    let mut list = FindingList(Vec::new());
+pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<MigrationFinding> {
+    let mut list = FindingCollector(Vec::new());
     list.check_inputs(survey);
     list.check_membership(survey);
     if survey.members.len() > 1 {
@@ -53,7 +53,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: Implementation) -> Vec<Finding
     for (id, local) in &survey.local {
         list.check_local_member(*id, local, goal);
     }
-    if goal == Implementation::Menagerie && survey.members.len() > 1 {
+    if goal == ServerImplementation::Menagerie && survey.members.len() > 1 {
         list.note_unchecked(survey);
     }
     list.0.sort_by_key(|finding| (finding.severity, finding.member));
@@ -61,20 +61,20 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: Implementation) -> Vec<Finding
 }
 
 /// Returns whether any finding is a blocker.
-pub(super) fn has_blocker(findings: &[Finding]) -> bool {
-    findings.iter().any(|finding| finding.severity == Severity::Blocker)
+pub(super) fn has_blocker(findings: &[MigrationFinding]) -> bool {
+    findings.iter().any(|finding| finding.severity == FindingSeverity::Blocker)
 }
 
-/// Returns a blocker for each member whose tree could not be compared after a step.
+/// Returns a blocker for each serving member whose tree digest would be unavailable for the comparison after a step.
 ///
 /// That is the case if the member does not answer `hash` now, or if its `zoo.cfg` does not allow `hash`: a whitelist
 /// set by JVM flags is lost when the member is replaced.
-pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<Finding> {
-    let mut list = FindingList(Vec::new());
+pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
+    let mut list = FindingCollector(Vec::new());
     for (id, member) in &survey.members {
-        let Some(answer) = member.info() else { continue };
+        let Some(info) = member.info() else { continue };
         let allowed = survey.local.get(id).is_none_or(|local| local.config.four_letter_words.allows("hash"));
-        let description = match (&answer.digests, allowed) {
+        let description = match (&info.digests, allowed) {
             (None, _) => "does not answer `hash`, which is needed to compare trees",
             (_, false) => "its zoo.cfg does not allow `hash`, which is needed to compare its tree after the step",
             (Some(_), true) => continue,
@@ -86,40 +86,42 @@ pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<Finding> {
 }
 
 /// Returns whether the server reports standalone mode.
-fn is_standalone(state: &ServerState) -> bool {
-    matches!(state, ServerState::Serving(answer) if answer.mode == "standalone")
+fn is_standalone(state: &ServerQueryResult) -> bool {
+    matches!(state, ServerQueryResult::Serving(info) if info.mode == "standalone")
 }
 
-struct FindingList(Vec<Finding>);
+struct FindingCollector(Vec<MigrationFinding>);
 
-impl FindingList {
+impl FindingCollector {
     fn add(
         &mut self,
-        severity: Severity,
+        severity: FindingSeverity,
         member: Option<i64>,
         description: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.0.push(Finding { severity, member, description: description.into(), remedy: remedy.into() });
+        self.0.push(MigrationFinding { severity, member, description: description.into(), remedy: remedy.into() });
     }
 
     fn add_blocker(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
-        self.add(Severity::Blocker, member, description, remedy);
+        self.add(FindingSeverity::Blocker, member, description, remedy);
     }
 
     fn add_warning(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
-        self.add(Severity::Warning, member, description, remedy);
+        self.add(FindingSeverity::Warning, member, description, remedy);
     }
 
     fn check_inputs(&mut self, survey: &EnsembleSurvey) {
-        for (file, why) in &survey.invalid_files {
-            let description = format!("`menagerie server {}` would not start: {why}", file.display());
+        for (file, reason) in &survey.invalid_files {
+            let description = format!("`menagerie server {}` would not start: {reason}", file.display());
             self.add_blocker(None, description, "fix the reported problem");
         }
         for (address, state) in &survey.unidentified {
             let (description, remedy) = match state {
-                _ if is_standalone(state) => (format!("{address} is {ONE_SERVER}"), REPLACE_ONE.to_owned()),
-                ServerState::Serving(answer) => match &answer.conf {
+                _ if is_standalone(state) => {
+                    (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned())
+                }
+                ServerQueryResult::Serving(info) => match &info.conf {
                     Some(conf) => (
                         format!(
                             "{address} identifies as server.{}, which is not in the ensemble's member list",
@@ -130,15 +132,16 @@ impl FindingList {
                     None => (
                         format!("cannot identify the member at {address}: it does not answer `conf`"),
                         format!(
-                            "add {WHITELIST_SETTING} to its zoo.cfg and restart it, or run this on its host with its zoo.cfg"
+                            "add {WHITELIST_SETTING} to its zoo.cfg and restart it, or run this on its host with its \
+                             zoo.cfg"
                         ),
                     ),
                 },
-                ServerState::NotServing(response) => {
+                ServerQueryResult::NotServing(response) => {
                     (format!("{address} is not serving requests: {response}"), "see its log".to_owned())
                 }
-                ServerState::Unreachable(why) => {
-                    (format!("{address} is unreachable: {why}"), "start it, or correct the address".to_owned())
+                ServerQueryResult::Unreachable(reason) => {
+                    (format!("{address} is unreachable: {reason}"), "start it, or correct the address".to_owned())
                 }
             };
             self.add_blocker(None, description, remedy);
@@ -147,17 +150,18 @@ impl FindingList {
 
     fn check_membership(&mut self, survey: &EnsembleSurvey) {
         if survey.members.is_empty() && !survey.unidentified.iter().any(|(_, state)| is_standalone(state)) {
-            let remedy = "run this on a member's host with its zoo.cfg, or pass the client addresses of all members with --connect \
-                          (they must answer `conf`)";
+            let remedy = "run this on a member's host with its zoo.cfg, or pass the client addresses of all members \
+                          with --connect (they must answer `conf`)";
             self.add_blocker(None, "no ensemble member was found", remedy);
         } else if survey.members.len() == 1 {
-            self.add_blocker(None, format!("this is {ONE_SERVER}"), REPLACE_ONE);
+            self.add_blocker(None, format!("this is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY);
         }
         for (id, member) in &survey.members {
-            let list = member.info().and_then(|answer| answer.conf.as_ref()?.ensemble.as_ref());
+            let list = member.info().and_then(|info| info.conf.as_ref()?.ensemble.as_ref());
             if list.is_some_and(|list| !survey.has_same_members(list)) {
                 let description = "its member list differs from the newest one";
-                let remedy = "make the lists identical, with `reconfig` or in each zoo.cfg, and wait until `conf` shows the change";
+                let remedy = "make the lists identical, with `reconfig` or in each zoo.cfg, and wait until `conf` \
+                              shows the change";
                 self.add_blocker(Some(*id), description, remedy);
             }
         }
@@ -174,27 +178,27 @@ impl FindingList {
         }
     }
 
-    fn check_members(&mut self, survey: &EnsembleSurvey, goal: Implementation) {
+    fn check_members(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
         for (id, member) in &survey.members {
             let id = Some(*id);
             match (&member.state, &member.address) {
-                (ServerState::Serving(answer), _) => self.check_server(id, answer, goal),
-                (ServerState::NotServing(response), _) => {
+                (ServerQueryResult::Serving(info), _) => self.check_server(id, info, goal),
+                (ServerQueryResult::NotServing(response), _) => {
                     self.add_blocker(
                         id,
                         format!("not serving requests: {response}"),
                         "check its log and wait until it serves",
                     );
                 }
-                (ServerState::Unreachable(why), Some(address)) => {
-                    let description = format!("unreachable at {address}: {why}");
+                (ServerQueryResult::Unreachable(reason), Some(address)) => {
+                    let description = format!("unreachable at {address}: {reason}");
                     self.add_blocker(
                         id,
                         description,
                         "start it, or remove it from the member list; no other member may be stopped while it is down",
                     );
                 }
-                (ServerState::Unreachable(_), None) => {
+                (ServerQueryResult::Unreachable(_), None) => {
                     let remedy = "pass the client addresses of all members with --connect";
                     self.add_blocker(id, "its client port is unknown", remedy);
                 }
@@ -202,17 +206,16 @@ impl FindingList {
         }
     }
 
-    fn check_server(&mut self, id: Option<i64>, answer: &ServerInfo, goal: Implementation) {
-        if !answer.is_in_ensemble() {
-            let description = format!("its mode is {}, so it is not part of the ensemble", answer.mode);
+    fn check_server(&mut self, id: Option<i64>, info: &ServerInfo, goal: ServerImplementation) {
+        if !info.is_in_ensemble() {
+            let description = format!("its mode is {}, so it is not part of the ensemble", info.mode);
             self.add_blocker(id, description, "check its log and wait until it has joined the ensemble");
         }
-        if answer.outstanding > MAX_OUTSTANDING {
-            let description = format!("{} outstanding requests", answer.outstanding);
+        if info.outstanding > MAX_OUTSTANDING {
+            let description = format!("{} outstanding requests", info.outstanding);
             self.add_warning(id, description, "migrate at a time with less load");
         }
-        let words =
-            [("mntr", answer.gauges.is_none()), ("conf", answer.conf.is_none()), ("hash", answer.digests.is_none())];
+        let words = [("mntr", info.mntr.is_none()), ("conf", info.conf.is_none()), ("hash", info.digests.is_none())];
         let missing: Vec<_> =
             words.iter().filter(|(_, missing)| *missing).map(|(word, _)| format!("`{word}`")).collect();
         if !missing.is_empty() {
@@ -223,15 +226,15 @@ impl FindingList {
                 format!("add {WHITELIST_SETTING} to its zoo.cfg; this takes effect at its next start"),
             );
         }
-        if let Some(count) = answer.digest_mismatches().filter(|count| *count > 0) {
+        if let Some(count) = info.digest_mismatches().filter(|count| *count > 0) {
             let description =
                 format!("its tree digest differed from the leader's {count} times (zk_digest_mismatches_count)");
-            let remedy = "run the check again; a few mismatches are normal after a member syncs from a snapshot under load. If the \
-                          count keeps rising";
-            self.add_warning(id, description, format!("{remedy}, {START_EMPTY}"));
+            let remedy = "run the check again; a few mismatches are normal after a member syncs from a snapshot \
+                          under load. If the count keeps rising";
+            self.add_warning(id, description, format!("{remedy}, {RESYNC_REMEDY}"));
         }
-        if answer.implementation == Implementation::Apache && goal == Implementation::Menagerie {
-            self.check_version(id, &answer.version);
+        if info.implementation == ServerImplementation::Apache && goal == ServerImplementation::Menagerie {
+            self.check_version(id, &info.version);
         }
     }
 
@@ -264,16 +267,16 @@ impl FindingList {
             return;
         };
         let followers = survey.follower_count() as u64;
-        if let Some(synced) = leader.gauges.as_ref().and_then(|gauges| gauges.synced_followers)
+        if let Some(synced) = leader.mntr.as_ref().and_then(|mntr| mntr.synced_followers)
             && synced < followers
         {
             let description = format!("only {synced} of {followers} followers are in sync");
             self.add_blocker(Some(id), description, "wait until they have caught up, then run the check again");
         }
         for (follower, member) in &survey.members {
-            let Some(answer) = member.info() else { continue };
-            if answer.zxid.epoch() == leader.zxid.epoch() && leader.zxid.0 - answer.zxid.0 > MAX_LAG {
-                let description = format!("at zxid {}, far behind the leader at {}", answer.zxid, leader.zxid);
+            let Some(info) = member.info() else { continue };
+            if info.zxid.epoch() == leader.zxid.epoch() && leader.zxid.0 - info.zxid.0 > MAX_LAG {
+                let description = format!("at zxid {}, far behind the leader at {}", info.zxid, leader.zxid);
                 self.add_blocker(Some(*follower), description, "wait until it has caught up, then run the check again");
             }
         }
@@ -283,15 +286,15 @@ impl FindingList {
         for (left, right, zxid) in digests::disagreements(survey) {
             let description = format!("server.{left} and server.{right} had different trees at 0x{zxid:x}");
             let remedy =
-                format!("compare with `hash` on a third member to find the one that diverged; then {START_EMPTY}");
+                format!("compare with `hash` on a third member to find the one that diverged; then {RESYNC_REMEDY}");
             self.add_blocker(None, description, remedy);
         }
     }
 
-    fn check_local_member(&mut self, id: i64, local: &LocalMember, goal: Implementation) {
+    fn check_local_member(&mut self, id: i64, local: &LocalMemberInfo, goal: ServerImplementation) {
         let disk = &local.disk;
-        for (path, why) in &disk.unreadable {
-            let description = format!("{} cannot be read: {why}", path.display());
+        for (path, reason) in &disk.unreadable {
+            let description = format!("{} cannot be read: {reason}", path.display());
             self.add_blocker(Some(id), description, "run this tool and the new server as the user that owns the files");
         }
         let needed = disk.snapshot_bytes.saturating_mul(2).saturating_add(LOG_SPACE_BYTES);
@@ -305,14 +308,14 @@ impl FindingList {
                 "free disk space, for example by purging old snapshots and logs (autopurge.purgeInterval)",
             );
         }
-        if goal == Implementation::Apache {
+        if goal == ServerImplementation::Apache {
             return;
         }
         for (severity, key, description, remedy) in features::find_incompatible(&local.keys) {
             self.add(severity, Some(id), format!("{key}: {description}"), remedy);
         }
         for warning in local.config.warnings.iter().filter(|warning| !features::is_known(&warning.key)) {
-            self.add(Severity::Note, Some(id), warning.to_string(), "none, if this is acceptable");
+            self.add(FindingSeverity::Note, Some(id), warning.to_string(), "none, if this is acceptable");
         }
     }
 
@@ -322,15 +325,16 @@ impl FindingList {
         if !elsewhere.is_empty() {
             let description = format!("the files of {} were not checked from this host", elsewhere.join(", "));
             self.add(
-                Severity::Note,
+                FindingSeverity::Note,
                 None,
                 description,
                 "run this command on each host with its zoo.cfg before you begin",
             );
         }
-        let description = "settings passed to Apache's JVM as -Dzookeeper.… (in zookeeper-env.sh, java.env or a systemd unit) are not in zoo.cfg";
+        let description = "settings passed to Apache's JVM as -Dzookeeper.… (in zookeeper-env.sh, java.env or a \
+            systemd unit) are not in zoo.cfg";
         self.add(
-            Severity::Note,
+            FindingSeverity::Note,
             None,
             description,
             "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix",

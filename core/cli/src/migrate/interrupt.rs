@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::signal::unix::SignalKind;
 
 use super::exit_code;
-use crate::signals::Signals;
+use crate::signals::SignalReceiver;
 
 /// How long to wait for a signal after a failure. Ctrl-C also kills the running shell command, and that failure may be
 /// noticed before the signal.
@@ -31,18 +31,18 @@ impl StopSignal {
 }
 
 /// The reason why an interruptible operation did not succeed.
-pub(super) enum Aborted<E> {
+pub(super) enum AbortReason<E> {
     Signal(StopSignal),
     Failed(E),
 }
 
 /// Listeners for SIGINT and SIGTERM. Once they have been created, these signals no longer terminate the process.
-pub(super) struct SignalListeners(Signals);
+pub(super) struct InterruptListener(SignalReceiver);
 
-impl SignalListeners {
+impl InterruptListener {
     /// Installs the signal handlers. If that fails, the signals terminate the process as usual.
     pub(super) fn listen() -> Self {
-        Self(Signals::install().unwrap_or_default())
+        Self(SignalReceiver::install().unwrap_or_default())
     }
 
     /// Runs `work`, and cancels it if a signal arrives first. Commands and blocking tasks that `work` started keep
@@ -50,17 +50,17 @@ impl SignalListeners {
     pub(super) async fn run_until_interrupted<T, E>(
         &mut self,
         work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, Aborted<E>> {
+    ) -> Result<T, AbortReason<E>> {
         let failed = tokio::select! {
             biased;
-            signal = self.next() => return Err(Aborted::Signal(signal)),
+            signal = self.next() => return Err(AbortReason::Signal(signal)),
             done = work => match done {
                 Ok(done) => return Ok(done),
                 Err(failed) => failed,
             },
         };
         let late = tokio::time::timeout(SIGNAL_GRACE_PERIOD, self.next()).await;
-        Err(late.map_or(Aborted::Failed(failed), Aborted::Signal))
+        Err(late.map_or(AbortReason::Failed(failed), AbortReason::Signal))
     }
 
     async fn next(&mut self) -> StopSignal {

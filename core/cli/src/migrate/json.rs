@@ -1,16 +1,16 @@
 //! Formats the survey, the findings and the plan as JSON.
 
-use menagerie_core::wire::ensemble::Role;
+use menagerie_core::wire::ensemble::MemberRole;
 use serde_json::{Value, json};
 
-use super::findings::{Finding, has_blocker};
+use super::findings::{MigrationFinding, has_blocker};
 use super::plan::MigrationPlan;
-use super::server_info::ServerState;
-use super::severity::Severity;
+use super::server_info::ServerQueryResult;
+use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// Returns the complete report as one JSON object.
-pub(super) fn report(survey: &EnsembleSurvey, findings: &[Finding], plan: &MigrationPlan) -> Value {
+pub(super) fn report(survey: &EnsembleSurvey, findings: &[MigrationFinding], plan: &MigrationPlan) -> Value {
     let members: Vec<_> = survey.members.iter().map(|(id, it)| member(*id, it, survey)).collect();
     let steps: Vec<_> = plan
         .steps
@@ -30,12 +30,12 @@ pub(super) fn report(survey: &EnsembleSurvey, findings: &[Finding], plan: &Migra
 }
 
 /// Returns one JSON object per finding.
-pub(super) fn findings(findings: &[Finding]) -> Vec<Value> {
-    let one = |finding: &Finding| {
+pub(super) fn findings(findings: &[MigrationFinding]) -> Vec<Value> {
+    let one = |finding: &MigrationFinding| {
         let severity = match finding.severity {
-            Severity::Blocker => "blocker",
-            Severity::Warning => "warning",
-            Severity::Note => "note",
+            FindingSeverity::Blocker => "blocker",
+            FindingSeverity::Warning => "warning",
+            FindingSeverity::Note => "note",
         };
         json!({
             "severity": severity, "member": finding.member, "description": finding.description,
@@ -48,15 +48,15 @@ pub(super) fn findings(findings: &[Finding]) -> Vec<Value> {
 fn member(id: i64, member: &MemberStatus, survey: &EnsembleSurvey) -> Value {
     let (address, here) = (member.address.as_ref().map(ToString::to_string), survey.local.contains_key(&id));
     let mut value = json!({
-        "id": id, "votes": member.role == Role::Participant, "address": address, "thisHost": here,
+        "id": id, "votes": member.role == MemberRole::Participant, "address": address, "thisHost": here,
     });
     let state = match &member.state {
-        ServerState::Serving(answer) => json!({
-            "software": answer.implementation.to_string(), "version": answer.version, "mode": answer.mode,
-            "zxid": answer.zxid.to_string(), "outstanding": answer.outstanding,
-            "digests": answer.digests.as_ref().map(std::collections::BTreeMap::len),
+        ServerQueryResult::Serving(info) => json!({
+            "software": info.implementation.to_string(), "version": info.version, "mode": info.mode,
+            "zxid": info.zxid.to_string(), "outstanding": info.outstanding,
+            "digests": info.digests.as_ref().map(std::collections::BTreeMap::len),
         }),
-        ServerState::NotServing(error) | ServerState::Unreachable(error) => json!({ "error": error }),
+        ServerQueryResult::NotServing(error) | ServerQueryResult::Unreachable(error) => json!({ "error": error }),
     };
     if let (Some(object), Value::Object(state)) = (value.as_object_mut(), state) {
         object.extend(state);

@@ -36,8 +36,8 @@ use std::io::{self, Write};
 
 use collect::SurveyTargets;
 use menagerie_core::server::FourLetterClient;
-use reporter::ProgressReporter;
-use server_info::Implementation;
+use reporter::MigrationReporter;
+use server_info::ServerImplementation;
 
 use survey::{EnsembleSurvey, MemberStatus};
 
@@ -65,7 +65,7 @@ pub mod exit_code {
 ///
 /// Dropping the future during a step leaves the member in its current state, which may be stopped.
 pub async fn run(options: MigrateOptions) -> u8 {
-    let goal = if options.back { Implementation::Apache } else { Implementation::Menagerie };
+    let goal = if options.back { ServerImplementation::Apache } else { ServerImplementation::Menagerie };
     let client = match FourLetterClient::new(options.client_configuration.as_deref()) {
         Ok(client) => client,
         Err(error) => {
@@ -80,7 +80,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
     let survey = collect::collect_survey(&targets).await;
     let mut findings = findings::find(&survey, goal);
     let plan = plan::plan(&survey, goal, &options.commands);
-    if goal == Implementation::Menagerie && !plan.steps.is_empty() {
+    if goal == ServerImplementation::Menagerie && !plan.steps.is_empty() {
         findings.extend(acl_schemes::find(&survey));
     }
     let report = if options.json {
@@ -99,14 +99,14 @@ pub async fn run(options: MigrateOptions) -> u8 {
     }
 }
 
-async fn run_apply(options: &MigrateOptions, targets: &SurveyTargets, goal: Implementation) -> u8 {
-    let reporter = if options.json { ProgressReporter::Json } else { ProgressReporter::Text };
+async fn run_apply(options: &MigrateOptions, targets: &SurveyTargets, goal: ServerImplementation) -> u8 {
+    let reporter = if options.json { MigrationReporter::Json } else { MigrationReporter::Text };
     match apply::apply(options, targets, goal, &reporter).await {
         Ok(()) => exit_code::OK,
         Err(error) => {
             reporter.stopped(&error);
             match error {
-                outcome::ApplyError::Interrupted { signal, .. } => signal.exit_code(),
+                outcome::MigrationError::Interrupted { signal, .. } => signal.exit_code(),
                 _ => exit_code::BLOCKED,
             }
         }
@@ -114,7 +114,8 @@ async fn run_apply(options: &MigrateOptions, targets: &SurveyTargets, goal: Impl
 }
 
 fn is_unreachable(survey: &EnsembleSurvey) -> bool {
-    let answers = |state: &server_info::ServerState| !matches!(state, server_info::ServerState::Unreachable(_));
+    let answers =
+        |state: &server_info::ServerQueryResult| !matches!(state, server_info::ServerQueryResult::Unreachable(_));
     let members = survey.members.values().map(|member: &MemberStatus| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
     !members.chain(unidentified).any(answers)

@@ -3,15 +3,15 @@
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
-use super::findings::Finding;
+use super::findings::MigrationFinding;
 use super::interrupt::StopSignal;
 
 /// The reason why `--apply` stopped before finishing.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub(super) enum MigrationError {
     /// The checks found at least one blocker.
     #[error("migration blocked; no further member was stopped")]
-    Blocked(Vec<Finding>),
+    Blocked(Vec<MigrationFinding>),
     /// A member on another host must be replaced first.
     #[error("server.{0}, on another host, must be replaced first: run this command there (or pass --any-order)")]
     OtherHostFirst(i64),
@@ -33,7 +33,7 @@ pub(super) enum ApplyError {
 }
 
 /// The state of a member after it was successfully replaced.
-pub(super) struct StepResult {
+pub(super) struct MigrationStepResult {
     pub(super) mode: String,
     pub(super) zxid: Zxid,
     pub(super) leader: i64,
@@ -42,7 +42,7 @@ pub(super) struct StepResult {
     pub(super) compared_at: Option<usize>,
 }
 
-impl StepResult {
+impl MigrationStepResult {
     pub(super) fn to_json(&self) -> serde_json::Value {
         json!({
             "mode": self.mode, "zxid": self.zxid.to_string(), "leader": self.leader, "comparedAt": self.compared_at,

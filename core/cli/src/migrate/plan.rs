@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
 use menagerie_core::wire::HostPort;
-use menagerie_core::wire::ensemble::Role;
+use menagerie_core::wire::ensemble::MemberRole;
 
 use super::commands::ServiceCommands;
-use super::server_info::Implementation;
+use super::server_info::ServerImplementation;
 use super::survey::EnsembleSurvey;
 
 /// The ordered steps of a rolling migration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MigrationPlan {
     /// The implementation that all members should end up running.
-    pub(super) goal: Implementation,
+    pub(super) goal: ServerImplementation,
     /// One step for each member that still has to be replaced.
     pub(super) steps: Vec<MigrationStep>,
     /// Ids of the members that already run the target implementation.
@@ -47,11 +47,11 @@ pub(super) struct MigrationStep {
 }
 
 /// Builds the plan. A member whose implementation is unknown is treated as not yet replaced.
-pub(super) fn plan(survey: &EnsembleSurvey, goal: Implementation, commands: &ServiceCommands) -> MigrationPlan {
+pub(super) fn plan(survey: &EnsembleSurvey, goal: ServerImplementation, commands: &ServiceCommands) -> MigrationPlan {
     let mut order: Vec<_> = survey.members.iter().collect();
     order.sort_by_key(|(id, member)| {
         let is_leader = member.role_label() == "the leader";
-        (is_leader, member.role == Role::Participant, **id)
+        (is_leader, member.role == MemberRole::Participant, **id)
     });
     let (done, todo): (Vec<_>, Vec<_>) =
         order.into_iter().partition(|(_, member)| member.implementation() == Some(goal));

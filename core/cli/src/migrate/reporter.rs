@@ -5,37 +5,37 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use super::findings::Finding;
-use super::outcome::{ApplyError, StepResult};
+use super::findings::MigrationFinding;
+use super::outcome::{MigrationError, MigrationStepResult};
 use super::plan::{MigrationPlan, MigrationStep};
-use super::server_info::Implementation;
+use super::server_info::ServerImplementation;
 use super::{json, text};
 
 /// Prints the progress of `--apply` in the selected format.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum ProgressReporter {
+pub(super) enum MigrationReporter {
     Text,
     Json,
 }
 
-impl ProgressReporter {
+impl MigrationReporter {
     fn emit(self, to_text: impl FnOnce() -> String, object: impl FnOnce() -> Value) {
         match self {
-            ProgressReporter::Text => print(&to_text()),
-            ProgressReporter::Json => print(&object()),
+            MigrationReporter::Text => print(&to_text()),
+            MigrationReporter::Json => print(&object()),
         }
     }
 
     /// Prints findings that do not block the migration. Prints nothing if there are none.
-    pub(super) fn warnings(self, found: &[Finding]) {
+    pub(super) fn warnings(self, found: &[MigrationFinding]) {
         match self {
             _ if found.is_empty() => {}
-            ProgressReporter::Text => print(&text::findings(found).trim_end()),
-            ProgressReporter::Json => print(&json!({ "event": "warnings", "findings": json::findings(found) })),
+            MigrationReporter::Text => print(&text::findings(found).trim_end()),
+            MigrationReporter::Json => print(&json!({ "event": "warnings", "findings": json::findings(found) })),
         }
     }
 
-    pub(super) fn step_started(self, step: &MigrationStep, goal: Implementation) {
+    pub(super) fn step_started(self, step: &MigrationStep, goal: ServerImplementation) {
         let (id, role_label) = (step.id, step.role_label);
         self.emit(
             || format!("server.{id}, {role_label}: migrating to {goal}"),
@@ -50,7 +50,7 @@ impl ProgressReporter {
         );
     }
 
-    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &StepResult) {
+    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &MigrationStepResult) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),
@@ -76,15 +76,17 @@ impl ProgressReporter {
         self.emit(to_text, || json!({ "event": "done", "remaining": remaining }));
     }
 
-    pub(super) fn stopped(self, error: &ApplyError) {
+    pub(super) fn stopped(self, error: &MigrationError) {
         let found = match error {
-            ApplyError::Blocked(found) => found.as_slice(),
-            ApplyError::OtherHostFirst(_) | ApplyError::StepFailed { .. } | ApplyError::Interrupted { .. } => &[],
+            MigrationError::Blocked(found) => found.as_slice(),
+            MigrationError::OtherHostFirst(_)
+            | MigrationError::StepFailed { .. }
+            | MigrationError::Interrupted { .. } => &[],
         };
         match self {
-            ProgressReporter::Text if found.is_empty() => note!("error: {error}"),
-            ProgressReporter::Text => note!("error: {error}\n{}", text::findings(found).trim_end()),
-            ProgressReporter::Json => {
+            MigrationReporter::Text if found.is_empty() => note!("error: {error}"),
+            MigrationReporter::Text => note!("error: {error}\n{}", text::findings(found).trim_end()),
+            MigrationReporter::Json => {
                 let object =
                     json!({ "event": "stopped", "error": error.to_string(), "findings": json::findings(found) });
                 print(&object);

@@ -5,34 +5,34 @@ use std::fmt;
 use std::time::Duration;
 
 use menagerie_core::server::FourLetterClient;
-use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::{HostPort, Zxid};
 use tokio::net::TcpStream;
 
 /// The implementation that a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Implementation {
+pub(super) enum ServerImplementation {
     /// Apache ZooKeeper.
     Apache,
     /// Menagerie.
     Menagerie,
 }
 
-impl Implementation {
+impl ServerImplementation {
     /// Returns the other implementation.
     pub(super) fn other(self) -> Self {
         match self {
-            Implementation::Apache => Implementation::Menagerie,
-            Implementation::Menagerie => Implementation::Apache,
+            ServerImplementation::Apache => ServerImplementation::Menagerie,
+            ServerImplementation::Menagerie => ServerImplementation::Apache,
         }
     }
 }
 
-impl fmt::Display for Implementation {
+impl fmt::Display for ServerImplementation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Implementation::Apache => "Apache",
-            Implementation::Menagerie => "Menagerie",
+            ServerImplementation::Apache => "Apache",
+            ServerImplementation::Menagerie => "Menagerie",
         })
     }
 }
@@ -41,7 +41,7 @@ impl fmt::Display for Implementation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServerInfo {
     /// The implementation that the server runs.
-    pub(super) implementation: Implementation,
+    pub(super) implementation: ServerImplementation,
     /// The server's version, such as `3.8.0`.
     pub(super) version: String,
     /// The `Mode:` line of `srvr`, such as `leader`.
@@ -51,16 +51,16 @@ pub(super) struct ServerInfo {
     /// Number of outstanding requests.
     pub(super) outstanding: u64,
     /// The response to `mntr`, or `None` if the server did not answer it.
-    pub(super) gauges: Option<MntrInfo>,
+    pub(super) mntr: Option<MntrResponse>,
     /// The response to `conf`, or `None` if the server did not answer it.
-    pub(super) conf: Option<ConfInfo>,
+    pub(super) conf: Option<ConfResponse>,
     /// Tree digests by zxid, from `hash`, or `None` if the server did not answer it.
     pub(super) digests: Option<BTreeMap<u64, u64>>,
 }
 
 /// The `mntr` values that a migration needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct MntrInfo {
+pub(super) struct MntrResponse {
     /// Number of voting followers that are in sync. Reported only by the leader.
     pub(super) synced_followers: Option<u64>,
     /// Number of transactions after which the server's tree digest differed from the leader's.
@@ -71,11 +71,11 @@ pub(super) struct MntrInfo {
 
 /// The `conf` values that a migration needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ConfInfo {
+pub(super) struct ConfResponse {
     /// The `serverId` value.
     pub(super) id: i64,
     /// The `membership` section, or `None` if the server is not in an ensemble.
-    pub(super) ensemble: Option<Ensemble>,
+    pub(super) ensemble: Option<EnsembleConfig>,
 }
 
 impl ServerInfo {
@@ -85,7 +85,7 @@ impl ServerInfo {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         let version = field("Zookeeper version:")?;
         let implementation =
-            if version.contains("menagerie") { Implementation::Menagerie } else { Implementation::Apache };
+            if version.contains("menagerie") { ServerImplementation::Menagerie } else { ServerImplementation::Apache };
         let zxid = field("Zxid:")?.strip_prefix("0x")?;
         Some(Self {
             implementation,
@@ -96,7 +96,7 @@ impl ServerInfo {
             mode: field("Mode:")?.to_owned(),
             zxid: Zxid(u64::from_str_radix(zxid, 16).ok()? as i64),
             outstanding: field("Outstanding:").and_then(|count| count.parse().ok()).unwrap_or(0),
-            gauges: None,
+            mntr: None,
             conf: None,
             digests: None,
         })
@@ -109,7 +109,7 @@ impl ServerInfo {
 
     /// Returns the number of digest mismatches, if `mntr` reported it.
     pub(super) fn digest_mismatches(&self) -> Option<u64> {
-        self.gauges.as_ref()?.digest_mismatches
+        self.mntr.as_ref()?.digest_mismatches
     }
 
     pub(super) fn is_leader(&self) -> bool {
@@ -117,7 +117,7 @@ impl ServerInfo {
     }
 }
 
-impl MntrInfo {
+impl MntrResponse {
     /// Parses a `mntr` response. Returns `None` if the server refused the command.
     pub(super) fn parse_mntr(text: &str) -> Option<Self> {
         let value = |name: &str| {
@@ -132,7 +132,7 @@ impl MntrInfo {
     }
 }
 
-impl ConfInfo {
+impl ConfResponse {
     /// Parses a `conf` response. Returns `None` if the server refused the command.
     pub(super) fn parse_conf(text: &str) -> Option<Self> {
         let id = text.lines().find_map(|line| line.strip_prefix("serverId="))?.trim().parse().ok()?;
@@ -158,7 +158,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of querying a server with four-letter words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ServerState {
+pub(super) enum ServerQueryResult {
     /// The server is serving requests.
     Serving(Box<ServerInfo>),
     /// The server responded but is not serving requests. Contains the first line of its response.
@@ -168,21 +168,21 @@ pub(super) enum ServerState {
 }
 
 /// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most [`QUERY_TIMEOUT`].
-pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> ServerState {
+pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> ServerQueryResult {
     let srvr = match query(client, address, "srvr").await {
         Ok(text) => text,
-        Err(why) => return ServerState::Unreachable(why),
+        Err(reason) => return ServerQueryResult::Unreachable(reason),
     };
-    let Some(mut answer) = ServerInfo::parse_srvr(&srvr) else {
-        return ServerState::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
+    let Some(mut info) = ServerInfo::parse_srvr(&srvr) else {
+        return ServerQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };
     let text = async |word| query(client, address, word).await.unwrap_or_default();
-    answer.gauges = MntrInfo::parse_mntr(&text("mntr").await);
-    answer.conf = ConfInfo::parse_conf(&text("conf").await);
+    info.mntr = MntrResponse::parse_mntr(&text("mntr").await);
+    info.conf = ConfResponse::parse_conf(&text("conf").await);
     // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
     // an error.
-    answer.digests = query(client, address, "hash").await.ok().and_then(|text| digests(&text));
-    ServerState::Serving(Box::new(answer))
+    info.digests = query(client, address, "hash").await.ok().and_then(|text| digests(&text));
+    ServerQueryResult::Serving(Box::new(info))
 }
 
 /// Returns whether `address` accepts TCP connections.
@@ -200,42 +200,42 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    const SRVR: &str = "Zookeeper version: 3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f, built on 2022-02-25 08:49 UTC\n\
-        Latency min/avg/max: 0/2.0/6\nReceived: 13\nSent: 12\nConnections: 2\nOutstanding: 7\nZxid: 0x100000003\n\
-        Mode: follower\nNode count: 7\n";
+    const SRVR: &str = "Zookeeper version: 3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f, built on 2022-02-25 08:49 \
+        UTC\nLatency min/avg/max: 0/2.0/6\nReceived: 13\nSent: 12\nConnections: 2\nOutstanding: 7\n\
+        Zxid: 0x100000003\nMode: follower\nNode count: 7\n";
 
     #[test]
     fn parses_implementation_mode_and_zxid_from_srvr() {
-        let answer = ServerInfo::parse_srvr(SRVR).unwrap();
+        let info = ServerInfo::parse_srvr(SRVR).unwrap();
         assert_eq!(
-            (answer.implementation, answer.version.as_str(), answer.mode.as_str()),
-            (Implementation::Apache, "3.8.0", "follower")
+            (info.implementation, info.version.as_str(), info.mode.as_str()),
+            (ServerImplementation::Apache, "3.8.0", "follower")
         );
-        assert_eq!((answer.zxid, answer.outstanding, answer.is_leader()), (Zxid::new(1, 3), 7, false));
+        assert_eq!((info.zxid, info.outstanding, info.is_leader()), (Zxid::new(1, 3), 7, false));
         let menagerie = SRVR.replace("3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f", "3.9.5-menagerie-0.1.0");
         let menagerie = ServerInfo::parse_srvr(&menagerie).unwrap();
-        assert_eq!((menagerie.implementation, menagerie.version.as_str()), (Implementation::Menagerie, "0.1.0"));
+        assert_eq!((menagerie.implementation, menagerie.version.as_str()), (ServerImplementation::Menagerie, "0.1.0"));
         assert_eq!(ServerInfo::parse_srvr("This ZooKeeper instance is not currently serving requests\n"), None);
     }
 
     #[test]
     fn non_whitelisted_commands_parse_as_none() {
         let refused = |word: &str| format!("{word} is not executed because it is not in the whitelist.\n");
-        assert_eq!(MntrInfo::parse_mntr(&refused("mntr")), None);
-        assert_eq!(ConfInfo::parse_conf(&refused("conf")), None);
+        assert_eq!(MntrResponse::parse_mntr(&refused("mntr")), None);
+        assert_eq!(ConfResponse::parse_conf(&refused("conf")), None);
         assert_eq!(digests(&refused("hash")), None);
     }
 
     #[test]
     fn parses_mntr_conf_and_hash() {
         let mntr = "zk_version\t3.8.0\nzk_synced_followers\t2\nzk_digest_mismatches_count\t0\n";
-        let gauges = MntrInfo::parse_mntr(mntr).unwrap();
+        let gauges = MntrResponse::parse_mntr(mntr).unwrap();
         assert_eq!((gauges.synced_followers, gauges.digest_mismatches, gauges.data_bytes), (Some(2), Some(0), None));
         let conf =
             "clientPort=2181\nserverId=2\nmembership: \nserver.1=a:2:3:participant\nserver.2=b:2:3:observer\nversion=0";
-        let conf = ConfInfo::parse_conf(conf).unwrap();
+        let conf = ConfResponse::parse_conf(conf).unwrap();
         assert_eq!((conf.id, conf.ensemble.unwrap().members.len()), (2, 2));
-        assert_eq!(ConfInfo::parse_conf("serverId=0\n").unwrap().ensemble, None);
+        assert_eq!(ConfResponse::parse_conf("serverId=0\n").unwrap().ensemble, None);
         assert_eq!(digests("80: 12\n100: -1\n"), Some(BTreeMap::from([(0x80, 12), (0x100, u64::MAX)])));
         assert_eq!(digests(""), Some(BTreeMap::new()));
     }

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use menagerie_core::server::ServerConfig;
-use menagerie_core::wire::ensemble::{self, Ensemble, Role};
+use menagerie_core::wire::ensemble::{self, EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
-use menagerie_core::zab::Quorum;
+use menagerie_core::zab::QuorumVerifier;
 
-use super::server_info::{Implementation, ServerInfo, ServerState};
+use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
 
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
 #[derive(Clone, Debug)]
 pub(super) struct EnsembleSurvey {
     /// The membership reported by the running members, or else the one in `zoo.cfg`.
-    pub(super) ensemble: Ensemble,
+    pub(super) ensemble: EnsembleConfig,
     /// The status of each member, by id.
     pub(super) members: BTreeMap<i64, MemberStatus>,
     /// Queried addresses that could not be matched to a member id, with their responses.
-    pub(super) unidentified: Vec<(HostPort, ServerState)>,
+    pub(super) unidentified: Vec<(HostPort, ServerQueryResult)>,
     /// The members configured on this host, by id.
-    pub(super) local: BTreeMap<i64, LocalMember>,
+    pub(super) local: BTreeMap<i64, LocalMemberInfo>,
     /// Configuration files that could not be loaded, each with the error.
     pub(super) invalid_files: Vec<(PathBuf, String)>,
 }
@@ -29,16 +29,16 @@ pub(super) struct EnsembleSurvey {
 #[derive(Clone, Debug)]
 pub(super) struct MemberStatus {
     /// Participant or observer.
-    pub(super) role: Role,
+    pub(super) role: MemberRole,
     /// The member's client address, if known.
     pub(super) address: Option<HostPort>,
     /// The result of querying the member.
-    pub(super) state: ServerState,
+    pub(super) state: ServerQueryResult,
 }
 
 /// The configuration and disk usage of a member on this host.
 #[derive(Clone, Debug)]
-pub(super) struct LocalMember {
+pub(super) struct LocalMemberInfo {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
     /// The parsed configuration.
@@ -64,8 +64,8 @@ impl MemberStatus {
     /// Returns the member's four-letter-word responses, if it is serving requests.
     pub(super) fn info(&self) -> Option<&ServerInfo> {
         match &self.state {
-            ServerState::Serving(answer) => Some(answer),
-            ServerState::NotServing(_) | ServerState::Unreachable(_) => None,
+            ServerQueryResult::Serving(info) => Some(info),
+            ServerQueryResult::NotServing(_) | ServerQueryResult::Unreachable(_) => None,
         }
     }
 
@@ -75,16 +75,16 @@ impl MemberStatus {
     }
 
     /// Returns the implementation that the member runs, if it is serving requests.
-    pub(super) fn implementation(&self) -> Option<Implementation> {
-        self.info().map(|answer| answer.implementation)
+    pub(super) fn implementation(&self) -> Option<ServerImplementation> {
+        self.info().map(|info| info.implementation)
     }
 
     /// Returns the member's role as a phrase, such as `the leader` or `a follower`.
     pub(super) fn role_label(&self) -> &'static str {
-        match (self.info().map(|answer| answer.mode.as_str()), self.role) {
+        match (self.info().map(|info| info.mode.as_str()), self.role) {
             (Some("leader"), _) => "the leader",
             (Some("follower"), _) => "a follower",
-            (Some("observer"), _) | (None, Role::Observer) => "an observer",
+            (Some("observer"), _) | (None, MemberRole::Observer) => "an observer",
             _ => "a member",
         }
     }
@@ -108,14 +108,14 @@ impl EnsembleSurvey {
     /// Returns whether the healthy members other than `absent` form a quorum.
     pub(super) fn has_quorum_without(&self, absent: Option<i64>) -> bool {
         let serves = |id: i64| self.members.get(&id).is_some_and(MemberStatus::is_healthy);
-        Quorum::of(&self.ensemble).is_met(|id| Some(id) != absent && serves(id))
+        QuorumVerifier::of(&self.ensemble).is_met(|id| Some(id) != absent && serves(id))
     }
 
     /// Returns whether `other` has the same ids, roles and peer addresses as the running ensemble.
     ///
     /// Client addresses are ignored: a ZooKeeper member knows only its own client port, unless the member list includes
     /// the others.
-    pub(super) fn has_same_members(&self, other: &Ensemble) -> bool {
+    pub(super) fn has_same_members(&self, other: &EnsembleConfig) -> bool {
         same_members(&self.ensemble, other)
     }
 
@@ -129,14 +129,14 @@ impl EnsembleSurvey {
     /// Returns the number of voting members that are serving as followers.
     pub(super) fn follower_count(&self) -> usize {
         let is_follower = |member: &MemberStatus| {
-            member.role == Role::Participant && member.info().is_some_and(|answer| answer.mode == "follower")
+            member.role == MemberRole::Participant && member.info().is_some_and(|info| info.mode == "follower")
         };
         self.members.values().filter(|member| is_follower(member)).count()
     }
 }
 
-fn same_members(one: &Ensemble, other: &Ensemble) -> bool {
-    let same = |id: &i64, member: &ensemble::Member| {
+fn same_members(one: &EnsembleConfig, other: &EnsembleConfig) -> bool {
+    let same = |id: &i64, member: &ensemble::ConfiguredMember| {
         let found = other.members.get(id);
         found.is_some_and(|found| found.role == member.role && found.addresses == member.addresses)
     };

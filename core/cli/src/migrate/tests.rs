@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::server::ServerConfig;
-use menagerie_core::server::config::FourLetterWords;
-use menagerie_core::wire::ensemble::{Ensemble, Role};
+use menagerie_core::server::config::FourLetterWhitelist;
+use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
 
 use super::commands::ServiceCommands;
-use super::findings::{self, Finding};
-use super::server_info::{ConfInfo, Implementation, MntrInfo, ServerInfo, ServerState, digests};
-use super::severity::Severity;
-use super::survey::{DiskUsage, EnsembleSurvey, LocalMember, MemberStatus};
+use super::findings::{self, MigrationFinding};
+use super::server_info::{ConfResponse, MntrResponse, ServerImplementation, ServerInfo, ServerQueryResult, digests};
+use super::severity::FindingSeverity;
+use super::survey::{DiskUsage, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{json, plan, text};
 
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
@@ -28,26 +28,28 @@ fn commands() -> ServiceCommands {
     }
 }
 
-fn answer(id: i64, version: &str, mode: &str, zxid: u64) -> ServerInfo {
+fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> ServerInfo {
     let srvr = format!(
-        "Zookeeper version: {version}, built on x\nLatency min/avg/max: 0/0.0/0\nOutstanding: 0\nZxid: 0x{zxid:x}\nMode: {mode}\n"
+        "Zookeeper version: {version}, built on x\nLatency min/avg/max: 0/0.0/0\nOutstanding: 0\nZxid: 0x{zxid:x}\n\
+         Mode: {mode}\n"
     );
-    let leads = if mode == "leader" { "zk_synced_followers\t2\n" } else { "" };
-    let mut answer = ServerInfo::parse_srvr(&srvr).unwrap();
-    answer.gauges = MntrInfo::parse_mntr(&format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leads}"));
-    answer.conf = ConfInfo::parse_conf(&format!("serverId={id}\nmembership: \n{MEMBERS}"));
-    answer.digests = digests("100000080: 17\n100000100: 18\n");
-    answer
+    let leader_metrics = if mode == "leader" { "zk_synced_followers\t2\n" } else { "" };
+    let mut server_info = ServerInfo::parse_srvr(&srvr).unwrap();
+    server_info.mntr =
+        MntrResponse::parse_mntr(&format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leader_metrics}"));
+    server_info.conf = ConfResponse::parse_conf(&format!("serverId={id}\nmembership: \n{MEMBERS}"));
+    server_info.digests = digests("100000080: 17\n100000100: 18\n");
+    server_info
 }
 
 /// Returns a healthy ZooKeeper ensemble with three participants and one observer. `server.2` is the leader, and
 /// `server.1` is on this host.
 fn healthy() -> EnsembleSurvey {
-    let ensemble: Ensemble = MEMBERS.parse().unwrap();
+    let ensemble: EnsembleConfig = MEMBERS.parse().unwrap();
     let modes = BTreeMap::from([(1, "follower"), (2, "leader"), (3, "follower"), (4, "observer")]);
-    let member = |(id, member): (&i64, &menagerie_core::wire::ensemble::Member)| {
+    let member = |(id, member): (&i64, &menagerie_core::wire::ensemble::ConfiguredMember)| {
         let address = HostPort { host: format!("zk{id}"), port: 2181 };
-        let state = ServerState::Serving(Box::new(answer(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
+        let state = ServerQueryResult::Serving(Box::new(server_info(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
         (*id, MemberStatus { role: member.role, address: Some(address), state })
     };
     let members = ensemble.members.iter().map(member).collect();
@@ -58,19 +60,19 @@ fn healthy() -> EnsembleSurvey {
         ..ServerConfig::default()
     };
     let disk = DiskUsage { free_bytes: Some(1 << 40), ..DiskUsage::default() };
-    let local = LocalMember { file: PathBuf::from("/etc/zookeeper/zoo.cfg"), config, keys: Vec::new(), disk };
+    let local = LocalMemberInfo { file: PathBuf::from("/etc/zookeeper/zoo.cfg"), config, keys: Vec::new(), disk };
     let local = BTreeMap::from([(1, local)]);
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
 }
 
 fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ServerInfo {
     match &mut survey.members.get_mut(&id).unwrap().state {
-        ServerState::Serving(answer) => answer,
+        ServerQueryResult::Serving(server_info) => server_info,
         other => panic!("server.{id} is {other:?}"),
     }
 }
 
-fn full_report(survey: &EnsembleSurvey, goal: Implementation) -> String {
+fn full_report(survey: &EnsembleSurvey, goal: ServerImplementation) -> String {
     let plan = plan::plan(survey, goal, &commands());
     [text::survey(survey), text::findings(&findings::find(survey, goal)), text::plan(&plan, survey)].join("\n")
 }
@@ -85,47 +87,47 @@ fn assert_golden(name: &str, actual: &str) {
     assert_eq!(actual, expected, "{} is out of date", file.display());
 }
 
-fn blockers(survey: &EnsembleSurvey) -> Vec<Finding> {
-    let mut found = findings::find(survey, Implementation::Menagerie);
-    found.retain(|finding| finding.severity == Severity::Blocker);
+fn blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
+    let mut found = findings::find(survey, ServerImplementation::Menagerie);
+    found.retain(|finding| finding.severity == FindingSeverity::Blocker);
     found
 }
 
 #[test]
 fn plan_replaces_observers_first_and_the_leader_last() {
-    assert_golden("plan.txt", &full_report(&healthy(), Implementation::Menagerie));
+    assert_golden("plan.txt", &full_report(&healthy(), ServerImplementation::Menagerie));
 }
 
 #[test]
 fn plan_resumes_a_partial_migration() {
     let mut survey = healthy();
-    *server_info_mut(&mut survey, 4) = answer(4, "3.9.5-menagerie-0.1.0", "observer", 0x1_0000_0123);
-    *server_info_mut(&mut survey, 1) = answer(1, "3.9.5-menagerie-0.1.0", "follower", 0x1_0000_0123);
-    assert_golden("plan_halfway.txt", &full_report(&survey, Implementation::Menagerie));
-    assert_golden("plan_back.txt", &full_report(&survey, Implementation::Apache));
+    *server_info_mut(&mut survey, 4) = server_info(4, "3.9.5-menagerie-0.1.0", "observer", 0x1_0000_0123);
+    *server_info_mut(&mut survey, 1) = server_info(1, "3.9.5-menagerie-0.1.0", "follower", 0x1_0000_0123);
+    assert_golden("plan_halfway.txt", &full_report(&survey, ServerImplementation::Menagerie));
+    assert_golden("plan_back.txt", &full_report(&survey, ServerImplementation::Apache));
 }
 
 #[test]
 fn unhealthy_ensemble_reports_blockers() {
     let mut survey = healthy();
     survey.members.get_mut(&3).unwrap().state =
-        ServerState::Unreachable("Connection refused (os error 111)".to_owned());
-    server_info_mut(&mut survey, 1).gauges.as_mut().unwrap().digest_mismatches = Some(3);
+        ServerQueryResult::Unreachable("Connection refused (os error 111)".to_owned());
+    server_info_mut(&mut survey, 1).mntr.as_mut().unwrap().digest_mismatches = Some(3);
     server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
     server_info_mut(&mut survey, 4).digests = None;
     survey.local.get_mut(&1).unwrap().keys = vec![("observerMasterPort".to_owned(), "2191".to_owned())];
     survey.local.get_mut(&1).unwrap().disk.free_bytes = Some(1 << 20);
-    assert_golden("in_the_way.txt", &full_report(&survey, Implementation::Menagerie));
+    assert_golden("in_the_way.txt", &full_report(&survey, ServerImplementation::Menagerie));
 }
 
 #[test]
 fn each_problem_yields_exactly_one_blocker() {
-    type BreakSurvey = fn(&mut EnsembleSurvey);
-    let table: [(&str, BreakSurvey); 9] = [
+    type SurveyMutation = fn(&mut EnsembleSurvey);
+    let table: [(&str, SurveyMutation); 9] = [
         ("no member is the leader", |survey| server_info_mut(survey, 2).mode = "follower".to_owned()),
         ("several members claim to be the leader", |survey| server_info_mut(survey, 1).mode = "leader".to_owned()),
         ("only 1 of 2 followers are in sync", |survey| {
-            server_info_mut(survey, 2).gauges.as_mut().unwrap().synced_followers = Some(1);
+            server_info_mut(survey, 2).mntr.as_mut().unwrap().synced_followers = Some(1);
         }),
         ("at zxid 0x100000001, far behind the leader at 0x100100000", |survey| {
             server_info_mut(survey, 2).zxid.0 = 0x1_0010_0000;
@@ -162,8 +164,8 @@ fn each_problem_yields_exactly_one_blocker() {
 #[test]
 fn unqueried_leader_is_not_mistaken_for_an_election() {
     let mut survey = healthy();
-    let unknown = ServerState::Unreachable("its client port is unknown".to_owned());
-    survey.members.insert(2, MemberStatus { role: Role::Participant, address: None, state: unknown });
+    let unknown = ServerQueryResult::Unreachable("its client port is unknown".to_owned());
+    survey.members.insert(2, MemberStatus { role: MemberRole::Participant, address: None, state: unknown });
     let found: Vec<_> = blockers(&survey).into_iter().map(|finding| finding.description).collect();
     assert_eq!(found, ["the leader was not reached; it must be server.2", "its client port is unknown"]);
 }
@@ -171,14 +173,14 @@ fn unqueried_leader_is_not_mistaken_for_an_election() {
 /// Regression test: a standalone ZooKeeper server was reported as not answering `conf`, although it does.
 #[test]
 fn standalone_and_foreign_servers_are_identified() {
-    let mut standalone = answer(0, "3.8.0-5a02a05", "standalone", 7);
-    standalone.conf = ConfInfo::parse_conf("clientPort=2181\nserverId=0\n");
+    let mut standalone = server_info(0, "3.8.0-5a02a05", "standalone", 7);
+    standalone.conf = ConfResponse::parse_conf("clientPort=2181\nserverId=0\n");
     assert!(standalone.conf.is_some());
     let address = HostPort { host: "zk".to_owned(), port: 2181 };
-    let survey = |answer| EnsembleSurvey {
-        ensemble: Ensemble::default(),
+    let survey = |server_info| EnsembleSurvey {
+        ensemble: EnsembleConfig::default(),
         members: BTreeMap::new(),
-        unidentified: vec![(address.clone(), ServerState::Serving(Box::new(answer)))],
+        unidentified: vec![(address.clone(), ServerQueryResult::Serving(Box::new(server_info)))],
         local: BTreeMap::new(),
         invalid_files: Vec::new(),
     };
@@ -188,7 +190,7 @@ fn standalone_and_foreign_servers_are_identified() {
         found[0].description,
         "zk:2181 is a single server, not an ensemble: the service is down while it is replaced"
     );
-    let elsewhere = blockers(&survey(answer(7, "3.8.0-5a02a05", "follower", 7)));
+    let elsewhere = blockers(&survey(server_info(7, "3.8.0-5a02a05", "follower", 7)));
     assert_eq!(elsewhere[0].description, "zk:2181 identifies as server.7, which is not in the ensemble's member list");
 }
 
@@ -197,10 +199,10 @@ fn standalone_and_foreign_servers_are_identified() {
 #[test]
 fn members_without_hash_block_digest_comparison() {
     let mut survey = healthy();
-    survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWords::all();
+    survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWhitelist::all();
     assert_eq!(findings::find_digest_blockers(&survey), []);
     server_info_mut(&mut survey, 3).digests = None;
-    survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWords::default();
+    survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWhitelist::default();
     let found = findings::find_digest_blockers(&survey);
     assert!(found.iter().all(|finding| finding.remedy.contains("4lw.commands.whitelist=")), "{found:?}");
     assert_eq!(found.iter().map(|finding| finding.member).collect::<Vec<_>>(), [Some(1), Some(3)]);
@@ -209,9 +211,11 @@ fn members_without_hash_block_digest_comparison() {
 #[test]
 fn plan_flags_steps_that_would_lose_the_quorum() {
     let mut survey = healthy();
-    assert!(plan::plan(&survey, Implementation::Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum));
-    survey.members.get_mut(&3).unwrap().state = ServerState::Unreachable("gone".to_owned());
-    let plan = plan::plan(&survey, Implementation::Menagerie, &commands());
+    assert!(
+        plan::plan(&survey, ServerImplementation::Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum)
+    );
+    survey.members.get_mut(&3).unwrap().state = ServerQueryResult::Unreachable("gone".to_owned());
+    let plan = plan::plan(&survey, ServerImplementation::Menagerie, &commands());
     let keeps: Vec<_> = plan.steps.iter().map(|step| (step.id, step.keeps_quorum)).collect();
     assert_eq!(keeps, [(4, true), (1, false), (3, true), (2, false)], "an observer does not count towards the quorum");
 }
@@ -231,8 +235,10 @@ fn epoch_without_transactions_is_not_a_catch_up_target() {
 fn json_report_contains_members_and_steps() {
     let survey = healthy();
     let commands = ServiceCommands { start_menagerie: "systemctl start menagerie@{id}".to_owned(), ..commands() };
-    let (found, plan) =
-        (findings::find(&survey, Implementation::Menagerie), plan::plan(&survey, Implementation::Menagerie, &commands));
+    let (found, plan) = (
+        findings::find(&survey, ServerImplementation::Menagerie),
+        plan::plan(&survey, ServerImplementation::Menagerie, &commands),
+    );
     let value = json::report(&survey, &found, &plan);
     assert_eq!(value["blocked"], false);
     assert_eq!(value["members"].as_array().unwrap().len(), 4);

@@ -3,14 +3,14 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use menagerie_core::wire::ensemble::Role;
+use menagerie_core::wire::ensemble::MemberRole;
 
 use super::commands::shell_quote;
 use super::digests;
-use super::findings::Finding;
+use super::findings::MigrationFinding;
 use super::plan::{MigrationPlan, MigrationStep};
-use super::server_info::{Implementation, ServerInfo, ServerState};
-use super::severity::Severity;
+use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
+use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// Formats the member list, with one status line per member.
@@ -32,24 +32,24 @@ fn write_member(text: &mut String, id: i64, member: &MemberStatus, survey: &Ense
     let address = member.address.as_ref().map_or_else(|| "address unknown".to_owned(), ToString::to_string);
     let here = if survey.local.contains_key(&id) { "  (this host)" } else { "" };
     let state = match &member.state {
-        ServerState::Serving(answer) => {
-            let software = format!("{} {}", answer.implementation, answer.version);
-            format!("{software:<16}  {:<10}  at {}", answer.mode, answer.zxid)
+        ServerQueryResult::Serving(info) => {
+            let software = format!("{} {}", info.implementation, info.version);
+            format!("{software:<16}  {:<10}  at {}", info.mode, info.zxid)
         }
-        ServerState::NotServing(_) => "not serving".to_owned(),
-        ServerState::Unreachable(_) => "unreachable".to_owned(),
+        ServerQueryResult::NotServing(_) => "not serving".to_owned(),
+        ServerQueryResult::Unreachable(_) => "unreachable".to_owned(),
     };
-    let votes = if member.role == Role::Observer { "  (no vote)" } else { "" };
+    let votes = if member.role == MemberRole::Observer { "  (no vote)" } else { "" };
     let _ = writeln!(text, "  server.{id:<4} {address:<24}  {state}{votes}{here}");
 }
 
 /// Formats the findings, grouped by severity.
-pub(super) fn findings(findings: &[Finding]) -> String {
+pub(super) fn findings(findings: &[MigrationFinding]) -> String {
     let mut text = String::new();
     for (severity, title) in [
-        (Severity::Blocker, "Blockers (fix these first):"),
-        (Severity::Warning, "Warnings:"),
-        (Severity::Note, "Notes:"),
+        (FindingSeverity::Blocker, "Blockers (fix these first):"),
+        (FindingSeverity::Warning, "Warnings:"),
+        (FindingSeverity::Note, "Notes:"),
     ] {
         let these: Vec<_> = findings.iter().filter(|finding| finding.severity == severity).collect();
         if these.is_empty() {
@@ -61,7 +61,7 @@ pub(super) fn findings(findings: &[Finding]) -> String {
             let _ = writeln!(text, "  - {prefix}{}\n    action: {}", finding.description, finding.remedy);
         }
     }
-    if findings.iter().all(|finding| finding.severity != Severity::Blocker) {
+    if findings.iter().all(|finding| finding.severity != FindingSeverity::Blocker) {
         let _ = writeln!(text, "No blockers found.");
     }
     text
@@ -108,7 +108,8 @@ fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &Migr
     );
     let _ = writeln!(
         text,
-        "  compare   its `hash` with the leader's at the last common zxid; zk_digest_mismatches_count must not keep rising"
+        "  compare   its `hash` with the leader's at the last common zxid; zk_digest_mismatches_count must not keep \
+         rising"
     );
     let _ = writeln!(text, "  rollback  {}; {}", step.rollback[0], step.rollback[1]);
 }
@@ -129,13 +130,13 @@ fn verify_command(step: &MigrationStep) -> String {
 
 /// Returns a summary of how many digests each member has in common with the leader.
 fn digest_summary(survey: &EnsembleSurvey) -> String {
-    let leader = survey.leader().and_then(|(id, answer)| Some((id, answer.digests.as_ref()?)));
+    let leader = survey.leader().and_then(|(id, info)| Some((id, info.digests.as_ref()?)));
     let Some((leader, leader_digests)) = leader else {
         return "The trees could not be compared: the leader does not answer `hash`.".to_owned();
     };
     let others = survey.members.iter().filter(|(id, _)| **id != leader);
     let with = |(id, member): (&i64, &MemberStatus)| {
-        let common = member.info().and_then(|answer: &ServerInfo| answer.digests.as_ref());
+        let common = member.info().and_then(|info: &ServerInfo| info.digests.as_ref());
         let common = common.map(|digests| digests::compare(digests, leader_digests).common);
         common.map(|common| format!("{common} for server.{id}"))
     };
@@ -145,7 +146,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
 
 /// Formats the rollback instructions for a failed step. `started` says whether the replacement may be running and must
 /// be stopped first.
-pub(super) fn rollback_instructions(step: &MigrationStep, goal: Implementation, started: bool) -> String {
+pub(super) fn rollback_instructions(step: &MigrationStep, goal: ServerImplementation, started: bool) -> String {
     let other = goal.other();
     let first = if started { format!("  {}\n", step.rollback[0]) } else { String::new() };
     format!("To roll back to {other} on the same files, run:\n{first}  {}", step.rollback[1])

@@ -8,7 +8,7 @@ use super::exit_code;
 
 /// An error that stops an offline tool. The messages are written for operators.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ToolError {
+pub(super) enum OfflineToolError {
     /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
@@ -26,18 +26,20 @@ pub(super) enum ToolError {
     Output(#[from] io::Error),
 }
 
-impl ToolError {
+impl OfflineToolError {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            ToolError::Usage(_) => exit_code::USAGE,
-            ToolError::Storage { error } if error.is_corruption() => exit_code::DAMAGED,
-            ToolError::Storage { .. } | ToolError::Refused(_) | ToolError::Output(_) => exit_code::REFUSED,
+            OfflineToolError::Usage(_) => exit_code::USAGE,
+            OfflineToolError::Storage { error } if error.is_corruption() => exit_code::DAMAGED,
+            OfflineToolError::Storage { .. } | OfflineToolError::Refused(_) | OfflineToolError::Output(_) => {
+                exit_code::REFUSED
+            }
         }
     }
 
     /// Returns whether the reader of standard output has closed the pipe.
     pub(super) fn is_broken_pipe(&self) -> bool {
-        matches!(self, ToolError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
+        matches!(self, OfflineToolError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 }
 

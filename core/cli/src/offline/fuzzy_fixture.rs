@@ -12,7 +12,7 @@ use menagerie_core::storage::{Disk, MemDisk};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
 
-use super::ToolContext;
+use super::OfflineToolContext;
 
 /// The directory that contains the snapshot.
 pub(super) const DIR: &str = "/data/version-2";
@@ -27,13 +27,13 @@ pub(super) fn disk() -> MemDisk {
     let cursor = SnapshotCursor::new(&tree);
     create(&mut tree, 6, "/late");
     let options = SnapshotOptions::default();
-    snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |see| see(&tree)).unwrap();
+    snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     disk
 }
 
 /// Returns a tool context that reads the fixture disk and prints to `out`.
-pub(super) fn tool(out: &mut dyn Write) -> ToolContext<'_> {
-    ToolContext { disk: Arc::new(disk()), progress: indicatif::ProgressBar::hidden(), out }
+pub(super) fn tool(out: &mut dyn Write) -> OfflineToolContext<'_> {
+    OfflineToolContext { disk: Arc::new(disk()), progress: indicatif::ProgressBar::hidden(), out }
 }
 
 fn create(tree: &mut DataTree, zxid: i64, path: &str) {

@@ -3,20 +3,20 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use menagerie_core::storage::{Error, LogEnd, LogEntry, LogReader};
+use menagerie_core::storage::{Error, LogEnd, LogFileEntry, LogReader};
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::options::LogDump;
-use super::{ToolContext, ToolError, ToolResult, render, source, txn_json, txn_text};
+use super::options::LogDumpOptions;
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_json, txn_text};
 
 /// Prints the selected transactions. Returns `true` if no damage was found.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogDump) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogDumpOptions) -> OfflineToolResult {
     if std::io::stdout().is_terminal() {
         tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
     }
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
     let mut is_intact = true;
-    // The directory in which `--to` has been passed. Its remaining files are skipped.
+    // The directory whose logs have gone past the `--to` zxid. Its remaining files are skipped.
     let mut done = None;
     for path in &files {
         if done.is_some() && path.parent() == done {
@@ -39,7 +39,11 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogDump) -> ToolResult {
 }
 
 /// Prints one file. Returns whether it was undamaged, and whether a transaction after `--to` was reached.
-fn dump(tool: &mut ToolContext<'_>, options: &LogDump, reader: &mut LogReader) -> Result<(bool, bool), ToolError> {
+fn dump(
+    tool: &mut OfflineToolContext<'_>,
+    options: &LogDumpOptions,
+    reader: &mut LogReader,
+) -> Result<(bool, bool), OfflineToolError> {
     let mut is_intact = true;
     loop {
         let read = reader.next_entry().and_then(|entry| match entry {
@@ -65,7 +69,7 @@ fn dump(tool: &mut ToolContext<'_>, options: &LogDump, reader: &mut LogReader) -
 }
 
 /// Reports the damage and advances the reader to the next valid record.
-fn skip(tool: &ToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result<(), Error> {
+fn skip(tool: &OfflineToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result<(), Error> {
     tool.progress.finish_and_clear();
     eprintln!("error: {error}");
     // If the record was intact but could not be decoded, the reader is already past it.
@@ -80,13 +84,18 @@ fn skip(tool: &ToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result
     Ok(())
 }
 
-fn matches_filters(options: &LogDump, record: &TxnRecord) -> bool {
+fn matches_filters(options: &LogDumpOptions, record: &TxnRecord) -> bool {
     options.from.is_none_or(|from| record.header.zxid >= from)
         && options.session.is_none_or(|session| record.header.client_id == session)
         && options.path.as_deref().is_none_or(|path| txn_text::touches_subtree(&record.txn, path))
 }
 
-fn print(tool: &mut ToolContext<'_>, options: &LogDump, entry: &LogEntry, record: &TxnRecord) -> std::io::Result<()> {
+fn print(
+    tool: &mut OfflineToolContext<'_>,
+    options: &LogDumpOptions,
+    entry: &LogFileEntry,
+    record: &TxnRecord,
+) -> std::io::Result<()> {
     if options.json {
         writeln!(tool.out, "{}", txn_json::object(entry, record))
     } else {
@@ -95,7 +104,7 @@ fn print(tool: &mut ToolContext<'_>, options: &LogDump, entry: &LogEntry, record
     }
 }
 
-fn report_log_end(tool: &mut ToolContext<'_>, path: &Path, end: Option<&LogEnd>) {
+fn report_log_end(tool: &mut OfflineToolContext<'_>, path: &Path, end: Option<&LogEnd>) {
     let name = source::name(path);
     let note = match end {
         None | Some(LogEnd::Clean) => return,

@@ -4,20 +4,20 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use menagerie_core::storage::{Disk, Error, LogOptions, LogReader, RealDisk, TxnLog, log_files};
+use menagerie_core::storage::{Disk, Error, LogReader, RealDisk, TxnLog, TxnLogOptions, log_files};
 
-use super::options::LogFix;
-use super::{ToolContext, ToolError, ToolResult, render, source, txn_text};
+use super::options::FixChecksumsOptions;
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
 
 /// The copy is flushed and fsynced after this many bytes.
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Writes the copy and prints every transaction whose checksum was wrong.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogFix) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptions) -> OfflineToolResult {
     let (disk, dir) = (Arc::new(RealDisk), &options.output);
     disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
     if let Some((_, path)) = log_files(disk.as_ref(), dir)?.pop() {
-        return Err(ToolError::Refused(format!(
+        return Err(OfflineToolError::Refused(format!(
             "{} already contains {}; --output must be a directory without logs",
             dir.display(),
             source::name(&path)
@@ -25,7 +25,7 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogFix) -> ToolResult {
     }
     tool.start_progress(&options.file);
     let mut reader = LogReader::open(&tool.disk, &options.file, options.limits.max_buffer)?;
-    let log = LogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
+    let log = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
     let mut copy = TxnLog::open(disk.clone(), dir, log);
     match write(tool, &mut reader, &mut copy) {
         Ok((txns, fixed)) => {
@@ -44,7 +44,11 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogFix) -> ToolResult {
 }
 
 /// Copies all records. Returns the number of transactions, and how many of them had a wrong checksum.
-fn write(tool: &mut ToolContext<'_>, reader: &mut LogReader, copy: &mut TxnLog) -> Result<(u64, u64), ToolError> {
+fn write(
+    tool: &mut OfflineToolContext<'_>,
+    reader: &mut LogReader,
+    copy: &mut TxnLog,
+) -> Result<(u64, u64), OfflineToolError> {
     let (mut txns, mut fixed, mut synced) = (0, 0, 0);
     while let Some((entry, is_checksum_valid)) = reader.next_unchecked()? {
         let record = entry.decode()?;

@@ -6,13 +6,13 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::storage::disk::DiskWriter;
+use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::{Disk, Error, LogIterator, LogReader, RealDisk, base_snapshot, lock, log_files};
 use menagerie_core::wire::Zxid;
 
-use super::chunks::NonZeroChunks;
-use super::options::LogTruncate;
-use super::{ToolContext, ToolError, ToolResult, open_files, source};
+use super::chunks::NonZeroChunkReader;
+use super::options::LogTruncateOptions;
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, open_files, source};
 
 const ZEROS: [u8; 4096] = [0; 4096];
 
@@ -27,7 +27,7 @@ struct TruncatePlan {
 }
 
 /// Plans the truncation, prints the plan and, unless `--dry-run` is set, executes it.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogTruncate) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOptions) -> OfflineToolResult {
     let log_dir = source::data_directory(tool.disk.as_ref(), &options.dir)?;
     let snap_dir = match &options.snapshots {
         Some(dir) => source::data_directory(tool.disk.as_ref(), dir)?,
@@ -47,7 +47,7 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogTruncate) -> ToolResu
         (None, false) => Some(default_backup(&log_dir, options.to)?),
     };
     if let Some(dir) = backup.as_deref().filter(|dir| RealDisk.len(dir).is_ok()) {
-        return Err(ToolError::Refused(format!(
+        return Err(OfflineToolError::Refused(format!(
             "{} already exists; choose another directory with --backup",
             dir.display()
         )));
@@ -61,7 +61,10 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogTruncate) -> ToolResu
     Ok(true)
 }
 
-fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<menagerie_core::storage::DirLock>, ToolError> {
+fn lock_directories(
+    log_dir: &Path,
+    snap_dir: &Path,
+) -> Result<Vec<menagerie_core::storage::DirLock>, OfflineToolError> {
     let mut dirs = vec![log_dir];
     if snap_dir != log_dir {
         dirs.push(snap_dir);
@@ -69,7 +72,7 @@ fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<menagerie_cor
     let mut locks = Vec::new();
     for dir in dirs {
         if let Some((pid, name)) = open_files::process_using(dir) {
-            return Err(ToolError::Refused(format!(
+            return Err(OfflineToolError::Refused(format!(
                 "process {pid} ({name}) has a file in {} open; stop the server first",
                 dir.display()
             )));
@@ -80,11 +83,11 @@ fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<menagerie_cor
 }
 
 fn plan(
-    tool: &ToolContext<'_>,
-    options: &LogTruncate,
+    tool: &OfflineToolContext<'_>,
+    options: &LogTruncateOptions,
     log_dir: &Path,
     snap_dir: &Path,
-) -> Result<TruncatePlan, ToolError> {
+) -> Result<TruncatePlan, OfflineToolError> {
     let (to, max_buffer) = (options.to, options.limits.max_buffer);
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
     let (base, snapshots) = (base.zxid, base.later);
@@ -93,13 +96,13 @@ fn plan(
     let (mut cut, mut is_found) = (None, base == to);
     if let Some((_, path)) = logs.iter().rev().find(|(first, _)| *first <= to) {
         tool.start_progress(path);
-        let (end, found) = end_of(tool, path, to, base == to, max_buffer)?;
+        let (end, found) = truncation_offset(tool, path, to, base == to, max_buffer)?;
         is_found |= found;
         let length = tool.disk.len(path).map_err(|source| Error::Io { action: "read", path: path.clone(), source })?;
         cut = has_data_after(tool, path, end)?.then(|| (path.clone(), end, length));
     }
     if !is_found {
-        return Err(ToolError::Refused(format!(
+        return Err(OfflineToolError::Refused(format!(
             "{} contains no transaction {to}; list its transactions with `menagerie log dump {0}`",
             log_dir.display()
         )));
@@ -112,7 +115,13 @@ fn plan(
 }
 
 /// Checks that the log from the snapshot at `base` up to `to` can be decoded and has no gaps.
-fn check_replay(tool: &ToolContext<'_>, dir: &Path, base: Zxid, to: Zxid, max_buffer: usize) -> Result<(), ToolError> {
+fn check_replay(
+    tool: &OfflineToolContext<'_>,
+    dir: &Path,
+    base: Zxid,
+    to: Zxid,
+    max_buffer: usize,
+) -> Result<(), OfflineToolError> {
     if base >= to {
         return Ok(());
     }
@@ -124,7 +133,7 @@ fn check_replay(tool: &ToolContext<'_>, dir: &Path, base: Zxid, to: Zxid, max_bu
         }
     }
     match log.gaps().first() {
-        Some(gap) => Err(ToolError::Refused(format!(
+        Some(gap) => Err(OfflineToolError::Refused(format!(
             "the log in {} has a gap between {} and {}, which no snapshot at or before {to} covers",
             dir.display(),
             gap.after,
@@ -135,9 +144,10 @@ fn check_replay(tool: &ToolContext<'_>, dir: &Path, base: Zxid, to: Zxid, max_bu
 }
 
 /// Returns the end offset of the last record at or before `to`, and whether that record is `to` itself. Damage after
-/// that record is ignored.
-fn end_of(
-    tool: &ToolContext<'_>,
+/// `to` is ignored. If a snapshot at `to` exists (`is_snapshot`), earlier damage is tolerated too, and the log is cut
+/// there.
+fn truncation_offset(
+    tool: &OfflineToolContext<'_>,
     path: &Path,
     to: Zxid,
     is_snapshot: bool,
@@ -151,17 +161,17 @@ fn end_of(
 }
 
 /// Returns whether the file has any non-zero bytes at or after offset `end`.
-fn has_data_after(tool: &ToolContext<'_>, path: &Path, end: u64) -> Result<bool, Error> {
+fn has_data_after(tool: &OfflineToolContext<'_>, path: &Path, end: u64) -> Result<bool, Error> {
     let next =
-        NonZeroChunks::open_at(tool.disk.as_ref(), path, end).and_then(|mut chunks| Ok(chunks.next()?.is_some()));
+        NonZeroChunkReader::open_at(tool.disk.as_ref(), path, end).and_then(|mut chunks| Ok(chunks.next()?.is_some()));
     next.map_err(io("read", path))
 }
 
-fn default_backup(log_dir: &Path, to: Zxid) -> Result<PathBuf, ToolError> {
+fn default_backup(log_dir: &Path, to: Zxid) -> Result<PathBuf, OfflineToolError> {
     // Use the absolute path, because `.` has no file name to derive the backup's name from.
     let absolute = std::path::absolute(log_dir).map_err(io("find", log_dir))?;
     let Some(name) = absolute.file_name() else {
-        return Err(ToolError::Usage(format!(
+        return Err(OfflineToolError::Usage(format!(
             "cannot place a backup next to {}; choose a directory with --backup",
             log_dir.display()
         )));
@@ -222,8 +232,8 @@ fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
 /// Copies a file, without reading or writing its trailing zeros.
 fn copy(from: &Path, to: &Path) -> Result<(), Error> {
     let length = RealDisk.len(from).map_err(io("read", from))?;
-    let mut chunks = NonZeroChunks::open_at(&RealDisk, from, 0).map_err(io("open", from))?;
-    let mut output: Box<dyn DiskWriter> = RealDisk.create(to).map_err(io("create", to))?;
+    let mut chunks = NonZeroChunkReader::open_at(&RealDisk, from, 0).map_err(io("open", from))?;
+    let mut output: Box<dyn WritableFile> = RealDisk.create(to).map_err(io("create", to))?;
     let mut written = 0;
     while let Some((offset, chunk)) = chunks.next().map_err(io("read", from))? {
         while written < offset {
@@ -259,7 +269,7 @@ mod tests {
     use crate::offline::fuzzy_fixture;
     use menagerie_core::state::tree::{DataTree, SnapshotCursor};
     use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-    use menagerie_core::storage::{LogOptions, TxnLog};
+    use menagerie_core::storage::{TxnLog, TxnLogOptions};
 
     /// Encodes an error transaction: a `TxnHeader` (session, cxid, zxid, time, type) followed by the error code.
     fn error_txn(zxid: i64) -> Vec<u8> {
@@ -281,20 +291,20 @@ mod tests {
         assert_eq!((base(4), base(5), base(6)), (None, None, Some(Zxid(5))));
     }
 
-    /// Regression test: such a snapshot was rejected as a base but left in place. The next start loaded it, which
-    /// brought back the effects of transaction 6.
+    /// Regression test: a fuzzy `snapshot.5` that also reflects transaction 6 was rejected as a base but left in place.
+    /// The next start loaded it, which brought back the effects of transaction 6.
     #[test]
     fn fuzzy_snapshot_is_removed_with_later_transactions() {
         let (dir, tree) = (Path::new(fuzzy_fixture::DIR), DataTree::new());
         let disk: Arc<dyn Disk> = Arc::new(fuzzy_fixture::disk());
-        let touched = dir.join("snapshot.5");
+        let fuzzy_snapshot = dir.join("snapshot.5");
         let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
-        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |see| see(&tree)).unwrap();
+        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
         let mut out = Vec::new();
-        let tool = ToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };
+        let tool = OfflineToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };
         let plan_of = |to| {
             let (dir, limits) = (dir.to_owned(), SizeLimits { max_buffer: 1 << 20 });
-            let options = LogTruncate {
+            let options = LogTruncateOptions {
                 dir,
                 to: Zxid(to),
                 snapshots: None,
@@ -306,7 +316,7 @@ mod tests {
             plan(&tool, &options, &options.dir, &options.dir)
         };
         let log = |from| {
-            let log_options = LogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
+            let log_options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
             let mut log = TxnLog::open(Arc::clone(&disk), dir.to_owned(), log_options);
             for zxid in from..=6 {
                 log.append(Zxid(zxid), &error_txn(zxid)).unwrap();
@@ -314,7 +324,9 @@ mod tests {
             log.sync().unwrap();
         };
         log(1);
-        for (to, removed, is_cut) in [(4, vec![&touched], true), (5, vec![&touched], true), (6, vec![], false)] {
+        for (to, removed, is_cut) in
+            [(4, vec![&fuzzy_snapshot], true), (5, vec![&fuzzy_snapshot], true), (6, vec![], false)]
+        {
             let plan = plan_of(to).unwrap();
             assert_eq!((plan.snapshots.iter().collect(), plan.cut.is_some()), (removed, is_cut), "{to}");
         }

@@ -4,16 +4,16 @@ use std::io::Write;
 use std::path::Path;
 
 use menagerie_core::storage::snapshot::{self, SnapshotReader};
-use menagerie_core::storage::{Disk, Error, LogEnd, LogEntry, LogReader, SnapshotFile, snapshot_files};
+use menagerie_core::storage::{Disk, Error, LogEnd, LogFileEntry, LogReader, SnapshotFile, snapshot_files};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
-use super::options::LogVerify;
-use super::{ToolContext, ToolError, ToolResult, render, source};
+use super::options::LogVerifyOptions;
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source};
 
 /// The verification results for one log file.
 #[derive(Debug, Default)]
-struct LogFindings {
+struct LogFileReport {
     txns: u64,
     first: Option<Zxid>,
     last: Option<Zxid>,
@@ -28,7 +28,7 @@ struct LogFindings {
 
 /// State carried from record to record across the log files of one directory.
 #[derive(Debug, Default)]
-struct LogHistory {
+struct LogScanState {
     last: Option<Zxid>,
     /// The zxid of the newest complete snapshot. Recovery replays the log from here.
     snapshot: Zxid,
@@ -45,20 +45,20 @@ struct LogProblem {
 }
 
 /// Verifies the logs and prints the results. Returns `true` if nothing is damaged or missing.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogVerify) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogVerifyOptions) -> OfflineToolResult {
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
-    let (mut history, mut directory) = (LogHistory::default(), None);
+    let (mut history, mut directory) = (LogScanState::default(), None);
     let mut is_intact = true;
     for (index, path) in files.iter().enumerate() {
         // Check continuity only within a directory: another directory may belong to another member.
         if path.parent() != directory {
             directory = path.parent();
-            history = LogHistory { last: None, snapshot: newest_snapshot(tool, options, path)? };
+            history = LogScanState { last: None, snapshot: newest_snapshot(tool, options, path)? };
         }
-        let is_followed = files.get(index + 1).is_some_and(|next| next.parent() == directory);
+        let has_next_file = files.get(index + 1).is_some_and(|next| next.parent() == directory);
         tool.start_progress(path);
         let mut findings = verify_file(tool, path, options.limits.max_buffer, &mut history)?;
-        if findings.is_empty && is_followed {
+        if findings.is_empty && has_next_file {
             findings.add_problem(0, "the file is empty, but is not the last log file", history.last);
         }
         is_intact &= findings.problems.is_empty();
@@ -70,7 +70,11 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogVerify) -> ToolResult
 }
 
 /// Returns the zxid of the newest complete snapshot, or zero if there is none.
-fn newest_snapshot(tool: &ToolContext<'_>, options: &LogVerify, log: &Path) -> Result<Zxid, ToolError> {
+fn newest_snapshot(
+    tool: &OfflineToolContext<'_>,
+    options: &LogVerifyOptions,
+    log: &Path,
+) -> Result<Zxid, OfflineToolError> {
     let disk = tool.disk.as_ref();
     let directory = match &options.snapshots {
         Some(directory) => source::data_directory(disk, directory)?,
@@ -86,7 +90,7 @@ fn newest_snapshot(tool: &ToolContext<'_>, options: &LogVerify, log: &Path) -> R
 
 /// Returns whether a snapshot was written completely. An uncompressed file needs only a check of its end; a compressed
 /// one must be read in full.
-fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, ToolError> {
+fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, OfflineToolError> {
     if !snapshot::appears_complete(disk, file)? {
         return Ok(false);
     }
@@ -105,12 +109,12 @@ fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Resul
 
 /// Verifies one log file. `history` carries the state from the preceding files.
 fn verify_file(
-    tool: &ToolContext<'_>,
+    tool: &OfflineToolContext<'_>,
     path: &Path,
     max_entry: usize,
-    history: &mut LogHistory,
-) -> Result<LogFindings, ToolError> {
-    let mut findings = LogFindings::default();
+    history: &mut LogScanState,
+) -> Result<LogFileReport, OfflineToolError> {
+    let mut findings = LogFileReport::default();
     let mut reader = match LogReader::open(&tool.disk, path, max_entry) {
         Ok(reader) => reader,
         Err(Error::Corrupt { offset, reason: description, .. }) => {
@@ -143,12 +147,12 @@ fn verify_file(
     Ok(findings)
 }
 
-impl LogFindings {
+impl LogFileReport {
     fn add_problem(&mut self, offset: u64, description: impl Into<String>, after: Option<Zxid>) {
         self.problems.push(LogProblem { offset, description: description.into(), after });
     }
 
-    fn check_entry(&mut self, entry: &LogEntry, history: &mut LogHistory) {
+    fn check_entry(&mut self, entry: &LogFileEntry, history: &mut LogScanState) {
         let last = history.last.replace(entry.zxid);
         if let Err(Error::Corrupt { reason: description, .. }) = entry.decode() {
             self.add_problem(entry.offset, description, last);
@@ -171,8 +175,8 @@ impl LogFindings {
     }
 }
 
-fn print(out: &mut dyn Write, name: &str, length: u64, findings: &LogFindings, json: bool) -> std::io::Result<()> {
-    let LogFindings { txns, first, last, used, torn, problems, notes, .. } = findings;
+fn print(out: &mut dyn Write, name: &str, length: u64, findings: &LogFileReport, json: bool) -> std::io::Result<()> {
+    let LogFileReport { txns, first, last, used, torn, problems, notes, .. } = findings;
     if json {
         let problem = |LogProblem { offset, description, after }: &LogProblem| json!({ "offset": offset, "description": description, "after": after.map(|zxid| zxid.to_string()) });
         let list = |problems: &[LogProblem]| problems.iter().map(problem).collect::<Vec<_>>();

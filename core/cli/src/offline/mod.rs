@@ -1,5 +1,6 @@
-//! The offline tools `menagerie log …` and `menagerie snapshot …`. They stream the transaction logs and snapshots of
-//! Menagerie and of ZooKeeper, one record or znode at a time. They are part of the library so that they can be tested.
+//! The offline tools `menagerie log …` and `menagerie snapshot …`, which read the transaction logs and snapshots of
+//! Menagerie and of ZooKeeper. Most of them stream the files; `snapshot compare`, `summary` and `verify` load whole
+//! snapshots into memory.
 //!
 //! ```text
 //!  options ─▶ file selection ─▶ tool (dump, verify …) ─▶ standard output
@@ -35,7 +36,7 @@ mod txn_text;
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
-use error::ToolError;
+use error::OfflineToolError;
 use indicatif::ProgressBar;
 use menagerie_core::storage::Disk;
 use read_only_disk::ReadOnlyDisk;
@@ -50,12 +51,13 @@ pub mod exit_code {
     pub const DAMAGED: u8 = 1;
     /// The command line is invalid.
     pub const USAGE: u8 = 2;
-    /// The command could not be carried out: a file cannot be read or written, or a server is using the directory.
+    /// The command could not be carried out, for example because a file cannot be read or written, the requested zxid
+    /// or znode does not exist, or a server is using the directory.
     pub const REFUSED: u8 = 3;
 }
 
 /// The disk, progress display and output stream that every offline tool uses.
-struct ToolContext<'a> {
+struct OfflineToolContext<'a> {
     /// A read-only view of the file system.
     disk: Arc<dyn Disk>,
     progress: ProgressBar,
@@ -63,7 +65,7 @@ struct ToolContext<'a> {
 }
 
 /// The result of a tool: `Ok(true)` on success, and `Ok(false)` if it found damage or differences.
-type ToolResult = Result<bool, ToolError>;
+type OfflineToolResult = Result<bool, OfflineToolError>;
 
 /// Runs `menagerie log …` and returns the process exit code (see [`exit_code`]). Results go to standard output; notes,
 /// errors and progress go to standard error. Blocks the calling thread.
@@ -87,14 +89,14 @@ pub fn run_snapshot(command: &SnapshotCommand) -> u8 {
     })
 }
 
-fn run(work: impl FnOnce(&mut ToolContext<'_>) -> ToolResult) -> u8 {
+fn run(work: impl FnOnce(&mut OfflineToolContext<'_>) -> OfflineToolResult) -> u8 {
     let progress = crate::progress::files();
     let mut out = BufWriter::new(io::stdout().lock());
     let disk = Arc::new(ReadOnlyDisk::new(progress.clone()));
-    let outcome = work(&mut ToolContext { disk, progress: progress.clone(), out: &mut out });
+    let outcome = work(&mut OfflineToolContext { disk, progress: progress.clone(), out: &mut out });
     progress.finish_and_clear();
     // Flush even on failure, so that partial results appear before the error message.
-    let flushed = out.flush().map_err(ToolError::from);
+    let flushed = out.flush().map_err(OfflineToolError::from);
     match outcome.and_then(|is_ok| flushed.map(|()| is_ok)) {
         Ok(true) => exit_code::OK,
         Ok(false) => exit_code::DAMAGED,

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 /// Returns the pid and name of another process that has `dir` or a file in it open, if one is found. Works only on
-/// Linux, and sees only the current user's processes.
+/// Linux. Without root privileges, it sees only the current user's processes.
 pub(super) fn process_using(dir: &Path) -> Option<(u32, String)> {
     let dir = fs::canonicalize(dir).ok()?;
     let own = std::process::id();

@@ -10,16 +10,16 @@ use menagerie_core::wire::Zxid;
 pub enum LogCommand {
     /// Print the transactions in log files
     #[command(after_long_help = DUMP_HELP)]
-    Dump(LogDump),
+    Dump(LogDumpOptions),
     /// Verify every record in log files
     #[command(after_long_help = VERIFY_HELP)]
-    Verify(LogVerify),
+    Verify(LogVerifyOptions),
     /// Roll a data directory back to a transaction by removing all later ones
     #[command(after_long_help = TRUNCATE_HELP)]
-    Truncate(LogTruncate),
+    Truncate(LogTruncateOptions),
     /// Write a copy of a log with recomputed checksums
     #[command(after_long_help = FIX_HELP)]
-    FixChecksums(LogFix),
+    FixChecksums(FixChecksumsOptions),
 }
 
 /// The subcommands of `menagerie snapshot`.
@@ -27,23 +27,23 @@ pub enum LogCommand {
 pub enum SnapshotCommand {
     /// Print a snapshot's znodes and sessions in the same format as ZooKeeper's tool
     #[command(after_long_help = SNAPSHOT_DUMP_HELP)]
-    Dump(SnapshotDump),
+    Dump(SnapshotDumpOptions),
     /// Verify that snapshots can be loaded and that their digests match
     #[command(after_long_help = SNAPSHOT_VERIFY_HELP)]
-    Verify(SnapshotVerify),
+    Verify(SnapshotVerifyOptions),
     /// Print the differences between two snapshots
     #[command(after_long_help = COMPARE_HELP)]
-    Compare(SnapshotCompare),
+    Compare(SnapshotCompareOptions),
     /// Print a snapshot as JSON, one line per znode
     #[command(after_long_help = JSON_HELP)]
-    ToJson(SnapshotToJson),
+    ToJson(SnapshotToJsonOptions),
     /// Print the number of znodes and bytes in each subtree
-    Summary(SnapshotSummary),
+    Summary(SnapshotSummaryOptions),
 }
 
 /// The arguments of `menagerie log dump`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct LogDump {
+pub struct LogDumpOptions {
     /// Log files or directories of logs; the files of one directory are treated as one sequence
     #[arg(required = true, value_name = "FILE | DIR")]
     pub files: Vec<PathBuf>,
@@ -75,7 +75,7 @@ pub struct LogDump {
 
 /// The arguments of `menagerie log verify`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct LogVerify {
+pub struct LogVerifyOptions {
     /// Log files or directories of logs; the files of one directory are treated as one sequence
     #[arg(required = true, value_name = "FILE | DIR")]
     pub files: Vec<PathBuf>,
@@ -92,7 +92,7 @@ pub struct LogVerify {
 
 /// The arguments of `menagerie log truncate`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct LogTruncate {
+pub struct LogTruncateOptions {
     /// Data directory, or its version-2 subdirectory
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
@@ -118,7 +118,7 @@ pub struct LogTruncate {
 
 /// The arguments of `menagerie log fix-checksums`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct LogFix {
+pub struct FixChecksumsOptions {
     /// Log file to repair
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
@@ -132,7 +132,7 @@ pub struct LogFix {
 
 /// The arguments of `menagerie snapshot dump`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SnapshotDump {
+pub struct SnapshotDumpOptions {
     /// Snapshot file, or a directory to use its newest snapshot
     #[arg(value_name = "FILE | DIR")]
     pub file: PathBuf,
@@ -152,7 +152,7 @@ pub struct SnapshotDump {
 
 /// The arguments of `menagerie snapshot verify`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SnapshotVerify {
+pub struct SnapshotVerifyOptions {
     /// Snapshot files or directories of snapshots
     #[arg(required = true, value_name = "FILE | DIR")]
     pub files: Vec<PathBuf>,
@@ -172,7 +172,7 @@ pub struct SnapshotVerify {
 
 /// The arguments of `menagerie snapshot compare`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SnapshotCompare {
+pub struct SnapshotCompareOptions {
     /// First snapshot file, or a directory to use its newest snapshot
     #[arg(value_name = "LEFT")]
     pub left: PathBuf,
@@ -195,7 +195,7 @@ pub struct SnapshotCompare {
 
 /// The arguments of `menagerie snapshot to-json`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SnapshotToJson {
+pub struct SnapshotToJsonOptions {
     /// Snapshot file, or a directory to use its newest snapshot
     #[arg(value_name = "FILE | DIR")]
     pub file: PathBuf,
@@ -206,7 +206,7 @@ pub struct SnapshotToJson {
 
 /// The arguments of `menagerie snapshot summary`.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SnapshotSummary {
+pub struct SnapshotSummaryOptions {
     /// Snapshot file, or a directory to use its newest snapshot
     #[arg(value_name = "FILE | DIR")]
     pub file: PathBuf,

@@ -4,10 +4,11 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use indicatif::ProgressBar;
-use menagerie_core::storage::disk::DiskWriter;
+use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::{DirLock, Disk, RealDisk};
 
-/// A read-only view of the real file system that counts the bytes read. All modifying operations fail.
+/// A read-only view of the real file system that counts the bytes read. Operations that modify data fail; locking a
+/// directory is allowed.
 #[derive(Debug)]
 pub(super) struct ReadOnlyDisk {
     progress: ProgressBar,
@@ -20,7 +21,7 @@ impl ReadOnlyDisk {
 }
 
 impl Disk for ReadOnlyDisk {
-    fn create(&self, _path: &Path) -> io::Result<Box<dyn DiskWriter>> {
+    fn create(&self, _path: &Path) -> io::Result<Box<dyn WritableFile>> {
         read_only_error()
     }
 

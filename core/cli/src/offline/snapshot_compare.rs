@@ -6,43 +6,48 @@ use std::io::{self, Write};
 
 use serde_json::json;
 
-use super::options::SnapshotCompare;
-use super::snapshot_map::{SnapshotMap, SnapshotNode, SubtreeTotals, depth};
-use super::{ToolContext, ToolResult, render, source};
+use super::options::SnapshotCompareOptions;
+use super::snapshot_map::{InMemorySnapshot, InMemoryZnode, SubtreeTotals, depth};
+use super::{OfflineToolContext, OfflineToolResult, render, source};
 use crate::text::hex;
 
 /// Prints the differences. Returns `true` if there are none.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotCompare) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotCompareOptions) -> OfflineToolResult {
     let left = source::snapshot(tool.disk.as_ref(), &options.left)?;
     let right = source::snapshot(tool.disk.as_ref(), &options.right)?;
-    let maps = [&left, &right].map(|side| SnapshotMap::load(tool, &side.file, options.limits.max_buffer));
+    let maps = [&left, &right].map(|side| InMemorySnapshot::load(tool, &side.file, options.limits.max_buffer));
     let [left_map, right_map] = maps;
     let (left_map, right_map) = (left_map?, right_map?);
     if options.bytes.is_some() || options.nodes.is_some() {
         let limits = (options.bytes.unwrap_or(u64::MAX), options.nodes.unwrap_or(u64::MAX));
-        return Ok(print_sums(tool.out, &left_map.subtree_totals(), &right_map.subtree_totals(), limits)?);
+        return Ok(print_subtree_differences(
+            tool.out,
+            &left_map.subtree_totals(),
+            &right_map.subtree_totals(),
+            limits,
+        )?);
     }
-    let mut differences = DiffPrinter { out: tool.out, json: options.json, count: 0 };
+    let mut differences = SnapshotDiffPrinter { out: tool.out, json: options.json, count: 0 };
     differences.nodes(&left_map, &right_map)?;
     differences.sessions(&left_map, &right_map)?;
     let count = differences.count;
     if !options.json {
         let (left, right) = (left.name(), right.name());
-        let nodes = |map: &SnapshotMap| render::count(map.nodes.len() as u64, "znode");
+        let nodes = |map: &InMemorySnapshot| render::count(map.nodes.len() as u64, "znode");
         let count = render::count(count, "difference");
         writeln!(tool.out, "{left} ({}) and {right} ({}): {count}", nodes(&left_map), nodes(&right_map))?;
     }
     Ok(count == 0)
 }
 
-struct DiffPrinter<'a> {
+struct SnapshotDiffPrinter<'a> {
     out: &'a mut dyn Write,
     json: bool,
     count: u64,
 }
 
-impl DiffPrinter<'_> {
-    fn nodes(&mut self, left: &SnapshotMap, right: &SnapshotMap) -> io::Result<()> {
+impl SnapshotDiffPrinter<'_> {
+    fn nodes(&mut self, left: &InMemorySnapshot, right: &InMemorySnapshot) -> io::Result<()> {
         let paths: BTreeSet<&String> = left.nodes.keys().chain(right.nodes.keys()).collect();
         for path in paths {
             match (left.nodes.get(path), right.nodes.get(path)) {
@@ -58,7 +63,7 @@ impl DiffPrinter<'_> {
         Ok(())
     }
 
-    fn sessions(&mut self, left: &SnapshotMap, right: &SnapshotMap) -> io::Result<()> {
+    fn sessions(&mut self, left: &InMemorySnapshot, right: &InMemorySnapshot) -> io::Result<()> {
         let ids: BTreeSet<i64> = left.sessions.keys().chain(right.sessions.keys()).copied().collect();
         for id in ids {
             let sign = match (left.sessions.get(&id), right.sessions.get(&id)) {
@@ -108,8 +113,8 @@ fn difference_name(sign: char) -> &'static str {
 }
 
 /// Returns `(field, left value, right value)` for each field that differs. For JSON, data is given in full as base64.
-fn changes(left: &SnapshotNode, right: &SnapshotNode, json: bool) -> Vec<(&'static str, String, String)> {
-    let data = |node: &SnapshotNode| match render::base64(node.data.as_deref()) {
+fn changes(left: &InMemoryZnode, right: &InMemoryZnode, json: bool) -> Vec<(&'static str, String, String)> {
+    let data = |node: &InMemoryZnode| match render::base64(node.data.as_deref()) {
         Some(base64) if json => base64,
         _ => render::data(node.data.as_deref(), render::DATA_SHOWN),
     };
@@ -133,7 +138,7 @@ fn changes(left: &SnapshotNode, right: &SnapshotNode, json: bool) -> Vec<(&'stat
 
 /// Prints, level by level, the subtrees whose totals differ by more than `limits` (bytes, znodes). Returns `true` if
 /// there are none.
-fn print_sums(
+fn print_subtree_differences(
     out: &mut dyn Write,
     left: &BTreeMap<&str, SubtreeTotals>,
     right: &BTreeMap<&str, SubtreeTotals>,

@@ -10,9 +10,9 @@ use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
 use menagerie_core::storage::{Disk, Error};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
 
-use super::options::SnapshotDump;
-use super::source::{self, SnapshotSource};
-use super::{ToolContext, ToolResult, render};
+use super::options::SnapshotDumpOptions;
+use super::source::{self, SelectedSnapshot};
+use super::{OfflineToolContext, OfflineToolResult, render};
 
 /// Totals collected in the first pass over the snapshot.
 #[derive(Default)]
@@ -25,7 +25,7 @@ struct SnapshotTotals {
 }
 
 /// Prints the snapshot. If it is damaged, returns an error, with `--partial` after printing the readable part.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotDump) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotDumpOptions) -> OfflineToolResult {
     let snapshot = source::snapshot(tool.disk.as_ref(), &options.file)?;
     if io::stdout().is_terminal() {
         tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
@@ -58,8 +58,8 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotDump) -> ToolRes
 
 fn count(
     disk: &dyn Disk,
-    snapshot: &SnapshotSource,
-    options: &SnapshotDump,
+    snapshot: &SelectedSnapshot,
+    options: &SnapshotDumpOptions,
     totals: &mut SnapshotTotals,
 ) -> Result<(), Error> {
     let mut reader = SnapshotReader::open(disk, &snapshot.file, options.limits.max_buffer)?;
@@ -85,11 +85,11 @@ fn count(
 
 /// Prints the first `nodes` znodes, which are known to be readable.
 fn print_nodes(
-    tool: &mut ToolContext<'_>,
-    snapshot: &SnapshotSource,
-    options: &SnapshotDump,
+    tool: &mut OfflineToolContext<'_>,
+    snapshot: &SelectedSnapshot,
+    options: &SnapshotDumpOptions,
     nodes: u64,
-) -> ToolResult {
+) -> OfflineToolResult {
     let disk = Arc::clone(&tool.disk);
     let mut reader = SnapshotReader::open(disk.as_ref(), &snapshot.file, options.limits.max_buffer)?;
     let mut acls = BTreeMap::from([(-1, Acl::open())]);
@@ -150,7 +150,8 @@ mod tests {
     #[test]
     fn last_zxid_is_the_highest_in_a_fuzzy_snapshot() {
         let limits = SizeLimits { max_buffer: 1 << 20 };
-        let options = SnapshotDump { file: fuzzy_fixture::DIR.into(), data: false, acl: false, partial: false, limits };
+        let options =
+            SnapshotDumpOptions { file: fuzzy_fixture::DIR.into(), data: false, acl: false, partial: false, limits };
         let mut out = Vec::new();
         assert!(run(&mut fuzzy_fixture::tool(&mut out), &options).unwrap());
         let text = String::from_utf8(out).unwrap();

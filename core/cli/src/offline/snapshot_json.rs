@@ -8,12 +8,12 @@ use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
 use menagerie_core::wire::{Acl, StatPersisted};
 use serde_json::{Value, json};
 
-use super::options::SnapshotToJson;
-use super::{ToolContext, ToolResult, render, source, txn_json};
+use super::options::SnapshotToJsonOptions;
+use super::{OfflineToolContext, OfflineToolResult, render, source, txn_json};
 use crate::text::hex;
 
 /// Prints the znodes while streaming the snapshot.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotToJson) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotToJsonOptions) -> OfflineToolResult {
     if std::io::stdout().is_terminal() {
         tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
     }

@@ -7,19 +7,19 @@ use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
 use menagerie_core::storage::{Error, SnapshotFile};
 use menagerie_core::wire::{Acl, StatPersisted, path};
 
-use super::{ToolContext, ToolError};
+use super::{OfflineToolContext, OfflineToolError};
 
 /// The znodes and sessions of a snapshot, held in memory.
-pub(super) struct SnapshotMap {
+pub(super) struct InMemorySnapshot {
     /// All znodes by path, with the root as `/`. A parent sorts before its descendants.
-    pub(super) nodes: BTreeMap<String, SnapshotNode>,
+    pub(super) nodes: BTreeMap<String, InMemoryZnode>,
     /// Session timeouts in milliseconds by id.
     pub(super) sessions: BTreeMap<i64, i32>,
 }
 
 /// The data, ACL and stat of a znode in a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SnapshotNode {
+pub(super) struct InMemoryZnode {
     pub(super) data: Option<Box<[u8]>>,
     pub(super) acl: Arc<[Acl]>,
     pub(super) stat: StatPersisted,
@@ -34,13 +34,17 @@ pub(super) struct SubtreeTotals {
     pub(super) descendants: u64,
 }
 
-impl SnapshotMap {
+impl InMemorySnapshot {
     /// Loads a snapshot file.
-    pub(super) fn load(tool: &ToolContext<'_>, file: &SnapshotFile, max_buffer: usize) -> Result<Self, ToolError> {
+    pub(super) fn load(
+        tool: &OfflineToolContext<'_>,
+        file: &SnapshotFile,
+        max_buffer: usize,
+    ) -> Result<Self, OfflineToolError> {
         tool.start_progress(&file.path);
         let mut reader = SnapshotReader::open(tool.disk.as_ref(), file, max_buffer)?;
         let mut acls: BTreeMap<i64, Arc<[Acl]>> = BTreeMap::from([(-1, Acl::open().into())]);
-        let mut map = SnapshotMap { nodes: BTreeMap::new(), sessions: BTreeMap::new() };
+        let mut map = InMemorySnapshot { nodes: BTreeMap::new(), sessions: BTreeMap::new() };
         while let Some(item) = reader.next_item()? {
             match item {
                 SnapshotItem::Session { id, timeout_ms } => {
@@ -56,7 +60,7 @@ impl SnapshotMap {
                         return Err(Error::Corrupt { path: file.path.clone(), offset: reader.offset(), reason }.into());
                     };
                     let path = if path.is_empty() { "/".to_owned() } else { path };
-                    map.nodes.insert(path, SnapshotNode { data: reader.data().map(Box::from), acl, stat });
+                    map.nodes.insert(path, InMemoryZnode { data: reader.data().map(Box::from), acl, stat });
                 }
             }
         }

@@ -2,17 +2,21 @@
 
 use serde_json::json;
 
-use super::options::SnapshotSummary;
-use super::snapshot_map::{SnapshotMap, depth};
-use super::{ToolContext, ToolError, ToolResult, render, source, txn_text};
+use super::options::SnapshotSummaryOptions;
+use super::snapshot_map::{InMemorySnapshot, depth};
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
 
 /// Prints the totals for the selected path and its descendants, down to the selected depth.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotSummary) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotSummaryOptions) -> OfflineToolResult {
     let file = source::snapshot(tool.disk.as_ref(), &options.file)?.file;
-    let map = SnapshotMap::load(tool, &file, options.limits.max_buffer)?;
+    let map = InMemorySnapshot::load(tool, &file, options.limits.max_buffer)?;
     let top = options.path.as_str();
     if !map.nodes.contains_key(top) {
-        return Err(ToolError::Refused(format!("there is no znode {} in {}", render::path(top), file.path.display())));
+        return Err(OfflineToolError::Refused(format!(
+            "there is no znode {} in {}",
+            render::path(top),
+            file.path.display()
+        )));
     }
     let deepest = depth(top).saturating_add(options.depth);
     for (path, sum) in map.subtree_totals() {

@@ -3,16 +3,16 @@
 use std::io::{self, Write};
 
 use menagerie_core::storage::snapshot::SnapshotDigest;
-use menagerie_core::storage::{Error, RecoverOptions, Recovered, recover_from_snapshot};
+use menagerie_core::storage::{Error, RecoverOptions, RecoveredData, recover_from_snapshot};
 use serde_json::json;
 
-use super::options::SnapshotVerify;
-use super::source::{self, SnapshotSource};
-use super::{ToolContext, ToolError, ToolResult, render};
+use super::options::SnapshotVerifyOptions;
+use super::source::{self, SelectedSnapshot};
+use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
 use crate::text::hex;
 
 /// Verifies each snapshot and prints the results. Returns `true` if all of them pass.
-pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotVerify) -> ToolResult {
+pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotVerifyOptions) -> OfflineToolResult {
     let mut is_intact = true;
     for argument in &options.files {
         for snapshot in source::snapshots(tool.disk.as_ref(), argument)? {
@@ -22,12 +22,16 @@ pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotVerify) -> ToolR
     Ok(is_intact)
 }
 
-fn verify(tool: &mut ToolContext<'_>, options: &SnapshotVerify, snapshot: &SnapshotSource) -> ToolResult {
+fn verify(
+    tool: &mut OfflineToolContext<'_>,
+    options: &SnapshotVerifyOptions,
+    snapshot: &SelectedSnapshot,
+) -> OfflineToolResult {
     let path = &snapshot.file.path;
     let log_dir = match (options.replay, &options.logs) {
         (false, _) => None,
         (true, _) if !snapshot.name_has_zxid => {
-            return Err(ToolError::Usage(format!(
+            return Err(OfflineToolError::Usage(format!(
                 "cannot replay logs after {}: the file is not named snapshot.<zxid>",
                 path.display()
             )));
@@ -56,7 +60,7 @@ fn verify(tool: &mut ToolContext<'_>, options: &SnapshotVerify, snapshot: &Snaps
     Ok(is_intact)
 }
 
-fn print_damage(out: &mut dyn Write, snapshot: &SnapshotSource, error: &Error, json: bool) -> io::Result<()> {
+fn print_damage(out: &mut dyn Write, snapshot: &SelectedSnapshot, error: &Error, json: bool) -> io::Result<()> {
     if json {
         let object = json!({
             "file": snapshot.name(),
@@ -72,8 +76,8 @@ fn print_damage(out: &mut dyn Write, snapshot: &SnapshotSource, error: &Error, j
 
 fn print_text(
     out: &mut dyn Write,
-    snapshot: &SnapshotSource,
-    recovered: &Recovered,
+    snapshot: &SelectedSnapshot,
+    recovered: &RecoveredData,
     is_intact: bool,
 ) -> io::Result<()> {
     let (tree, report) = (&recovered.tree, &recovered.report);
@@ -129,8 +133,8 @@ fn print_text(
 
 fn print_json(
     out: &mut dyn Write,
-    snapshot: &SnapshotSource,
-    recovered: &Recovered,
+    snapshot: &SelectedSnapshot,
+    recovered: &RecoveredData,
     is_intact: bool,
 ) -> io::Result<()> {
     let (tree, report) = (&recovered.tree, &recovered.report);
@@ -158,10 +162,10 @@ fn print_json(
     writeln!(out, "{object}")
 }
 
-fn recorded(recovered: &Recovered) -> Option<SnapshotDigest> {
+fn recorded(recovered: &RecoveredData) -> Option<SnapshotDigest> {
     recovered.report.snapshot.as_ref()?.digest
 }
 
-fn compared(recovered: &Recovered) -> u64 {
+fn compared(recovered: &RecoveredData) -> u64 {
     recovered.report.digests.matched + recovered.report.digests.mismatched
 }

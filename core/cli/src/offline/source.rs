@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use menagerie_core::storage::{self, Disk, SnapshotFile};
 use menagerie_core::wire::Zxid;
 
-use super::{ToolContext, ToolError};
+use super::{OfflineToolContext, OfflineToolError};
 
 /// The subdirectory of `dataDir` and `dataLogDir` that contains the data files.
 const VERSION_DIR: &str = "version-2";
 
 /// Returns the log files that `arguments` refer to. The files of a directory are in zxid order.
-pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf>, ToolError> {
+pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf>, OfflineToolError> {
     let mut files = Vec::new();
     for argument in arguments {
         match directory(disk, argument)? {
@@ -30,19 +30,19 @@ pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf
 }
 
 /// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
-pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<SnapshotSource>, ToolError> {
+pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<SelectedSnapshot>, OfflineToolError> {
     let Some(dir) = directory(disk, argument)? else {
-        return Ok(vec![SnapshotSource::of_path(argument)]);
+        return Ok(vec![SelectedSnapshot::of_path(argument)]);
     };
     let found = storage::snapshot_files(disk, &dir)?;
     if found.is_empty() {
         return Err(no_files_error(&dir, "snapshot.<zxid>"));
     }
-    Ok(found.into_iter().map(|file| SnapshotSource { file, name_has_zxid: true }).collect())
+    Ok(found.into_iter().map(|file| SelectedSnapshot { file, name_has_zxid: true }).collect())
 }
 
 /// Returns the snapshot file `argument`, or the newest snapshot in that directory.
-pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SnapshotSource, ToolError> {
+pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SelectedSnapshot, OfflineToolError> {
     snapshots(disk, argument)?.pop().ok_or_else(|| no_files_error(argument, "snapshot.<zxid>"))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SnapshotSourc
 ///
 /// # Errors
 /// Fails if the path does not exist or cannot be read.
-pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathBuf>, ToolError> {
+pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathBuf>, OfflineToolError> {
     match disk.list(argument) {
         Ok(_) => {
             let inner = argument.join(VERSION_DIR);
@@ -63,9 +63,9 @@ pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathB
 }
 
 /// Like [`directory`], but fails if `argument` is a file.
-pub(super) fn data_directory(disk: &dyn Disk, argument: &Path) -> Result<PathBuf, ToolError> {
+pub(super) fn data_directory(disk: &dyn Disk, argument: &Path) -> Result<PathBuf, OfflineToolError> {
     directory(disk, argument)?
-        .ok_or_else(|| ToolError::Usage(format!("{} is a file; expected a data directory", argument.display())))
+        .ok_or_else(|| OfflineToolError::Usage(format!("{} is a file; expected a data directory", argument.display())))
 }
 
 /// Returns the parent directory of `file`, or `.` for a bare file name.
@@ -73,19 +73,20 @@ pub(super) fn parent_dir(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// A snapshot file given on the command line. Its name need not contain a zxid.
+/// A snapshot file that a command-line argument selects. If the file was named directly, its name need not contain a
+/// zxid.
 #[derive(Debug)]
-pub(super) struct SnapshotSource {
+pub(super) struct SelectedSnapshot {
     pub(super) file: SnapshotFile,
     pub(super) name_has_zxid: bool,
 }
 
-impl SnapshotSource {
+impl SelectedSnapshot {
     fn of_path(path: &Path) -> Self {
         let file = SnapshotFile::from_path(path);
         let name_has_zxid = file.is_some();
         let unnamed = || SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression: None };
-        SnapshotSource { file: file.unwrap_or_else(unnamed), name_has_zxid }
+        SelectedSnapshot { file: file.unwrap_or_else(unnamed), name_has_zxid }
     }
 
     /// Returns the snapshot's file name.
@@ -99,15 +100,15 @@ pub(super) fn name(path: &Path) -> String {
     path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned()
 }
 
-impl ToolContext<'_> {
+impl OfflineToolContext<'_> {
     /// Starts the progress display for reading `path`.
     pub(super) fn start_progress(&self, path: &Path) {
         crate::progress::begin_file(&self.progress, name(path), self.disk.len(path).unwrap_or(0));
     }
 }
 
-fn no_files_error(dir: &Path, pattern: &str) -> ToolError {
-    ToolError::Refused(format!("there is no {pattern} in {}", dir.display()))
+fn no_files_error(dir: &Path, pattern: &str) -> OfflineToolError {
+    OfflineToolError::Refused(format!("there is no {pattern} in {}", dir.display()))
 }
 
 #[cfg(test)]

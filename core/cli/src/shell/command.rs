@@ -1,4 +1,4 @@
-//! The parsed form of a shell command, [`Command`].
+//! The parsed form of a shell command, [`ShellCommand`].
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use menagerie_core::client::{AddWatchMode, Version};
 use menagerie_core::wire::{Acl, CreateMode, Secret};
 
 use super::find::FindFilter;
-use super::quota::{QuotaLimit, QuotaLimits};
+use super::quota::{QuotaLimitKind, QuotaLimits};
 
 /// A parsed shell command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Command {
+pub(super) enum ShellCommand {
     Ls { path: String, stat: bool, watch: bool, recursive: bool },
     Get { path: String, stat: bool, watch: bool, data_format: DataFormat },
     Set { path: String, data: Vec<u8>, stat: bool, version: Version },
@@ -26,17 +26,17 @@ pub(super) enum Command {
     GetAllChildrenNumber { path: String },
     Tree { path: String, depth: Option<usize>, stat: bool },
     Find { path: String, filter: FindFilter, stat: bool },
-    Diff(Diff),
+    Diff(DiffArgs),
     Recipes { path: String },
-    Export(Export),
-    Import(Import),
+    Export(ExportArgs),
+    Import(ImportArgs),
     ListQuota { path: String },
     SetQuota { path: String, limits: QuotaLimits },
-    DelQuota { path: String, only: Vec<QuotaLimit> },
+    DelQuota { path: String, only: Vec<QuotaLimitKind> },
     Config { client: bool, watch: bool, stat: bool },
-    Reconfig(Reconfig),
+    Reconfig(ReconfigArgs),
     AddWatch { path: String, mode: AddWatchMode },
-    RemoveWatches { path: String, kinds: WatchKinds },
+    RemoveWatches { path: String, kinds: WatchKindFilter },
     PrintWatches { on: Option<bool> },
     Connect { hosts: Option<String> },
     Close,
@@ -50,7 +50,7 @@ pub(super) enum Command {
 
 /// Arguments of `diff`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Diff {
+pub(super) struct DiffArgs {
     pub(super) left: String,
     pub(super) right: String,
     /// Connect string of the ensemble that holds `right`, if it is not the shell's own.
@@ -59,7 +59,7 @@ pub(super) struct Diff {
 
 /// Arguments of `export`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Export {
+pub(super) struct ExportArgs {
     pub(super) path: String,
     pub(super) file: Option<String>,
     pub(super) replace: bool,
@@ -68,7 +68,7 @@ pub(super) struct Export {
 /// Arguments of `import`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
-pub(super) struct Import {
+pub(super) struct ImportArgs {
     pub(super) file: String,
     /// Destination path for the root of the export. `None` keeps the original path.
     pub(super) to: Option<String>,
@@ -81,7 +81,7 @@ pub(super) struct Import {
 
 /// Arguments of `reconfig`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reconfig {
+pub(super) struct ReconfigArgs {
     /// File that lists the complete new membership.
     pub(super) file: Option<String>,
     /// The complete new membership.
@@ -103,13 +103,13 @@ pub(super) enum DataFormat {
 
 /// The kinds of watches that `removewatches` removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WatchKinds {
+pub(super) enum WatchKindFilter {
     All,
     Children,
     Data,
 }
 
-impl Command {
+impl ShellCommand {
     /// Returns whether the command may modify server state, so that cancelling it leaves the outcome unknown.
     pub(super) fn may_write(&self) -> bool {
         matches!(
@@ -145,7 +145,7 @@ impl Command {
             | Self::Tree { path, .. }
             | Self::Find { path, .. }
             | Self::Recipes { path }
-            | Self::Export(Export { path, .. })
+            | Self::Export(ExportArgs { path, .. })
             | Self::ListQuota { path }
             | Self::SetQuota { path, .. }
             | Self::DelQuota { path, .. }

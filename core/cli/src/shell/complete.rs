@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 
 use super::args::FlagSpec;
 use super::catalogue::{CommandSpec, commands as all_commands, find};
-use super::words::{self, Word};
+use super::words::{self, ShellWord};
 
 /// Time that path completion waits for the server before it returns no candidates.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl Completer for ShellCompleter {
 
 impl ShellCompleter {
     /// Returns the completions of the argument `last`, which follows the word `before`.
-    fn argument(&self, spec: &CommandSpec, before: &Word, last: &Word) -> Vec<Pair> {
+    fn argument(&self, spec: &CommandSpec, before: &ShellWord, last: &ShellWord) -> Vec<Pair> {
         let value = spec.flags.iter().find(|flag| flag.with_dashes() == before.text).and_then(|flag| flag.value);
         match value {
             Some(value) => alternatives(value, &last.text),
@@ -54,7 +54,7 @@ impl ShellCompleter {
         }
     }
 
-    fn paths(&self, word: &Word) -> Vec<Pair> {
+    fn paths(&self, word: &ShellWord) -> Vec<Pair> {
         let cut = word.text.rfind('/').map_or(0, |at| at + 1);
         let (directory, prefix) = word.text.split_at(cut);
         let call = self.client.get_children(path::parent(&word.text));
@@ -64,7 +64,7 @@ impl ShellCompleter {
         names.retain(|name| name.starts_with(prefix));
         if names == [prefix] {
             // The name is already complete, so complete its children instead.
-            return self.paths(&Word { start: word.start, text: format!("{}/", word.text) });
+            return self.paths(&ShellWord { start: word.start, text: format!("{}/", word.text) });
         }
         names
             .into_iter()
@@ -139,7 +139,7 @@ mod tests {
     async fn completion_depends_on_the_previous_word() {
         let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
         let completion = ShellCompleter { client, runtime: Handle::current() };
-        let word = |text: &str| Word { start: 0, text: text.to_owned() };
+        let word = |text: &str| ShellWord { start: 0, text: text.to_owned() };
         let spec = find("addWatch").unwrap();
         let after = |before: &str, last: &str| replacements(completion.argument(spec, &word(before), &word(last)));
         assert_eq!(after("addWatch", "-"), ["-m "]);

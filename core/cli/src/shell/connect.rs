@@ -5,10 +5,11 @@ use std::time::Duration;
 use menagerie_core::client::{Client, ConnectFailure, State, UnavailableReason};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::failure::ShellError;
+use super::error::ShellError;
 use super::options::ShellOptions;
 
-/// Maximum time that a non-interactive shell waits for a session, unless `--waitforconnection` is set.
+/// Maximum time that a non-interactive shell waits for a session, unless `--waitforconnection` is set. A shorter
+/// session timeout lowers it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that an interactive command waits for a server before the first notice is printed.
 const FIRST_NOTICE_DELAY: Duration = Duration::from_secs(2);
@@ -91,13 +92,13 @@ pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> Sh
                 continue;
             }
         }
-        let obstacle = client.unavailable_reason().map(|obstacle| obstacle.to_string()).unwrap_or_default();
-        report(&format!("{obstacle}\n  waiting for a server; press Ctrl-C to cancel the command"));
+        let reason = client.unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
+        report(&format!("{reason}\n  waiting for a server; press Ctrl-C to cancel the command"));
     }
 }
 
 fn outage_error(client: &Client, options: &ShellOptions, waited: Duration) -> ShellError {
-    let reason = client.unavailable_reason().map(|obstacle| obstacle.to_string()).unwrap_or_default();
+    let reason = client.unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
     let hint = hint(client.status().connect_failure, options.readonly);
     ShellError::no_connection(format_args!("no connection for {:.1} s: {reason}\n  hint: {hint}", waited.as_secs_f64()))
 }
@@ -119,11 +120,13 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
              this host (maxClientCnxns); check with `srvr`"
         }
         Some(ConnectFailure::Closed) => {
-            "the server may have no quorum (check with `srvr`, or read with --readonly), or too many connections from this host (maxClientCnxns)"
+            "the server may have no quorum (check with `srvr`, or read with --readonly), or too many connections \
+             from this host (maxClientCnxns)"
         }
         Some(ConnectFailure::NoQuorum) => "start the other members, or read with --readonly where the servers allow it",
         Some(ConnectFailure::Behind(_)) => {
-            "a server rejects a session that has seen newer data than it has: open a new session, and check that the data is as expected"
+            "a server rejects a session that has seen newer data than it has: open a new session, and check that the \
+             data is as expected"
         }
         Some(ConnectFailure::UnknownHost) => "check the host name, or give another one with --server",
         Some(ConnectFailure::HandshakeTimedOut) => {
@@ -135,10 +138,12 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
         Some(ConnectFailure::NoTicket) => "set KRB5_TRACE=/dev/stderr to trace the requests to the KDC",
         Some(ConnectFailure::InvalidResponse) => "check that this is the client port (`clientPort` in zoo.cfg)",
         Some(ConnectFailure::Refused) => {
-            "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; use --server for another address, or --waitforconnection to wait"
+            "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; use --server for another \
+             address, or --waitforconnection to wait"
         }
         _ => {
-            "check the address and any firewall; use --server for another address, or --waitforconnection to wait longer"
+            "check the address and any firewall; use --server for another address, or --waitforconnection to wait \
+             longer"
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use menagerie_core::client::{Call, Client, Error, Visited, Walk};
+use menagerie_core::client::{Call, Client, Error, TreeWalk, VisitedNode};
 use menagerie_core::wire::{Acl, ErrorCode, Stat};
 
 /// Maximum number of znodes whose data and ACL requests are in flight.
@@ -11,15 +11,15 @@ const MAX_INFLIGHT: usize = 32;
 /// No further znode is prefetched once this many bytes of data are in flight.
 const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Yields the data and ACL of each znode in a subtree, in the order of a [`Walk`].
+/// Yields the data and ACL of each znode in a subtree, in the order of a [`TreeWalk`].
 ///
 /// Memory use is that of the walk plus the prefetch window (`MAX_INFLIGHT` and `MAX_INFLIGHT_BYTES`).
 pub(super) struct ContentWalk {
     client: Client,
-    walk: Walk,
+    walk: TreeWalk,
     /// Whether to skip the `/zookeeper` subtree, which holds server metadata.
     skips_system: bool,
-    inflight: VecDeque<PendingItem>,
+    inflight: VecDeque<PendingWalkItem>,
     inflight_bytes: usize,
     is_exhausted: bool,
 }
@@ -27,27 +27,27 @@ pub(super) struct ContentWalk {
 /// One item of a `ContentWalk`: a znode, or the path of a znode that the session may not read.
 #[derive(Debug)]
 pub(super) enum WalkItem {
-    Znode(Znode),
+    Znode(ZnodeContents),
     Denied(String),
 }
 
 /// A znode with its Stat, data and ACL.
 #[derive(Debug)]
-pub(super) struct Znode {
+pub(super) struct ZnodeContents {
     pub(super) path: String,
     pub(super) stat: Stat,
     pub(super) data: Bytes,
     pub(super) acl: Vec<Acl>,
 }
 
-struct PendingFetch {
-    node: Visited,
+struct PendingZnodeRead {
+    node: VisitedNode,
     data: Call<(Bytes, Stat)>,
     acl: Call<(Vec<Acl>, Stat)>,
 }
 
-enum PendingItem {
-    Znode(Box<PendingFetch>),
+enum PendingWalkItem {
+    Znode(Box<PendingZnodeRead>),
     Denied(String),
 }
 
@@ -73,16 +73,16 @@ impl ContentWalk {
     pub(super) async fn next(&mut self) -> Result<Option<WalkItem>, Error> {
         loop {
             self.prefetch().await?;
-            let PendingFetch { node, data, acl } = match self.inflight.pop_front() {
+            let PendingZnodeRead { node, data, acl } = match self.inflight.pop_front() {
                 None => return Ok(None),
-                Some(PendingItem::Denied(path)) => return Ok(Some(WalkItem::Denied(path))),
-                Some(PendingItem::Znode(fetch)) => *fetch,
+                Some(PendingWalkItem::Denied(path)) => return Ok(Some(WalkItem::Denied(path))),
+                Some(PendingWalkItem::Znode(fetch)) => *fetch,
             };
             self.inflight_bytes -= node.stat.data_length.max(0) as usize;
             let (data, acl) = (data.await, acl.await);
             match data.and_then(|data| acl.map(|acl| (data, acl))) {
                 Ok(((data, stat), (acl, _))) => {
-                    return Ok(Some(WalkItem::Znode(Znode { path: node.path, stat, data, acl })));
+                    return Ok(Some(WalkItem::Znode(ZnodeContents { path: node.path, stat, data, acl })));
                 }
                 Err(error) if error.is_no_node() => {}
                 Err(error) if is_denied(&error) => return Ok(Some(WalkItem::Denied(node.path))),
@@ -102,9 +102,9 @@ impl ContentWalk {
                 Some(Ok(node)) => {
                     self.inflight_bytes += node.stat.data_length.max(0) as usize;
                     let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
-                    self.inflight.push_back(PendingItem::Znode(Box::new(PendingFetch { node, data, acl })));
+                    self.inflight.push_back(PendingWalkItem::Znode(Box::new(PendingZnodeRead { node, data, acl })));
                 }
-                Some(Err(error)) => self.inflight.push_back(PendingItem::Denied(denied_path(error)?)),
+                Some(Err(error)) => self.inflight.push_back(PendingWalkItem::Denied(denied_path(error)?)),
             }
         }
         Ok(())

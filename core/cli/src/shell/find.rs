@@ -95,13 +95,13 @@ fn age(text: &str) -> Result<Duration, String> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-    use crate::shell::command::Command;
+    use crate::shell::command::ShellCommand;
     use crate::shell::parser::parse_command;
     use crate::shell::words;
 
     fn wanted(flags: &str) -> FindFilter {
         match parse_command(&words::split(&format!("find {flags} /")).unwrap()).unwrap().command {
-            Command::Find { filter, .. } => filter,
+            ShellCommand::Find { filter, .. } => filter,
             other => panic!("{other:?}"),
         }
     }
@@ -110,7 +110,7 @@ mod tests {
     fn every_condition_is_checked() {
         let hour = 3_600_000;
         let stat = Stat { mtime: 10 * hour, ephemeral_owner: 0x1f, ..Stat::default() };
-        for (flags, is_like) in [
+        for (flags, is_match) in [
             ("", true),
             ("-name 'w-*'", true),
             ("-name '/a/*'", false),
@@ -133,7 +133,7 @@ mod tests {
             ("-newer 1h", false),
             ("-name 'w-*' -type persistent", false),
         ] {
-            assert_eq!(wanted(flags).matches("/a/w-1", &stat, 0x1f, 12 * hour), is_like, "{flags}");
+            assert_eq!(wanted(flags).matches("/a/w-1", &stat, 0x1f, 12 * hour), is_match, "{flags}");
         }
     }
 

@@ -6,7 +6,7 @@ use menagerie_core::client::{EventKind, State, WatchedEvent};
 use menagerie_core::inspect::text::duration;
 use menagerie_core::wire::{Acl, Stat};
 
-use super::style::Style;
+use super::style::TerminalStyle;
 use crate::text::java_time;
 
 /// Formats a Stat as one `name = value` line per field, with times in the local time zone.
@@ -29,7 +29,7 @@ pub(super) fn stat(stat: &Stat) -> String {
 }
 
 /// Formats a Stat for a terminal: aligned columns, relative times, and a marker if this session owns the znode.
-pub(super) fn stat_table(value: &Stat, style: Style, now: i64, own_session: i64) -> String {
+pub(super) fn stat_table(value: &Stat, style: TerminalStyle, now: i64, own_session: i64) -> String {
     stat(value).lines().fold(String::new(), |out, line| {
         let (name, value_text) = line.split_once(" = ").unwrap_or((line, ""));
         let annotation = match name {
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn terminal_stat_shows_ages_and_owner() {
         let value = Stat { ctime: 0, mtime: 60_000, ephemeral_owner: 7, ..Stat::default() };
-        let table = stat_table(&value, Style::plain(), 3 * 86_400_000, 7);
+        let table = stat_table(&value, TerminalStyle::plain(), 3 * 86_400_000, 7);
         assert!(
             table.starts_with("cZxid          = 0x0\nctime          = ") && table.contains(" 1970  (3 days ago)\n"),
             "{table}"

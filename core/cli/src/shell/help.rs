@@ -2,11 +2,11 @@
 
 use super::args::FlagSpec;
 use super::catalogue::{commands, find};
-use super::failure::ShellError;
-use super::output::{Output, OutputFormat};
+use super::error::ShellError;
+use super::output::{OutputFormat, OutputWriter};
 
 /// Prints the help for one command, or lists all commands if `topic` is `None`.
-pub(super) fn print(topic: Option<&str>, out: Output<'_>) -> Result<(), ShellError> {
+pub(super) fn print(topic: Option<&str>, out: OutputWriter<'_>) -> Result<(), ShellError> {
     let Some(topic) = topic else { return Ok(out.write_all(list().as_bytes())?) };
     let Some(spec) = find(topic) else {
         return Err(ShellError::usage(format_args!("help: unknown command `{topic}`; `help` lists the commands")));
@@ -25,7 +25,7 @@ pub(super) fn print(topic: Option<&str>, out: Output<'_>) -> Result<(), ShellErr
 }
 
 /// Prints the shell's version in the format of `zkCli.sh`.
-pub(super) fn print_version(json: bool, out: Output<'_>) -> Result<(), ShellError> {
+pub(super) fn print_version(json: bool, out: OutputWriter<'_>) -> Result<(), ShellError> {
     if json {
         return Ok(OutputFormat::json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
     }

@@ -2,13 +2,13 @@
 
 use menagerie_core::client::Client;
 
-use super::command::Command;
+use super::command::ShellCommand;
+use super::error::ShellError;
 use super::execute::CommandRunner;
-use super::failure::ShellError;
 use super::options::ShellOptions;
-use super::output::{Output, OutputFormat};
+use super::output::{OutputFormat, OutputWriter};
 use super::parser::{ParsedCommand, parse_command};
-use super::style::Style;
+use super::style::TerminalStyle;
 use super::watches::{EventPrinter, ShellWatches};
 use super::{format, help, words};
 
@@ -69,7 +69,7 @@ impl Shell {
     ///
     /// # Errors
     /// Fails if the line cannot be parsed or the command fails. The shell remains usable.
-    pub async fn run_line(&mut self, line: &str, out: Output<'_>) -> Result<ShellFlow, ShellError> {
+    pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let words = words::split(line).map_err(ShellError::usage)?;
         if words.is_empty() {
             return Ok(ShellFlow::Continue);
@@ -82,15 +82,15 @@ impl Shell {
     ///
     /// # Errors
     /// Fails if the command is invalid or does not succeed.
-    pub async fn run_words(&mut self, words: &[String], out: Output<'_>) -> Result<ShellFlow, ShellError> {
+    pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let mut parsed = parse_command(words)?;
-        if let Command::Redo { number } = parsed.command {
+        if let ShellCommand::Redo { number } = parsed.command {
             parsed = self.redo(number, out)?;
         }
         for note in &parsed.warnings {
             note!("{note}");
         }
-        if parsed.command == Command::Quit {
+        if parsed.command == ShellCommand::Quit {
             return Ok(ShellFlow::Quit);
         }
         let format = self.output_format(parsed.json);
@@ -107,45 +107,51 @@ impl Shell {
 
     fn output_format(&self, json: bool) -> OutputFormat {
         let for_terminal = self.mode != OutputMode::Raw;
-        let style = if for_terminal { Style::detect_output() } else { Style::plain() };
+        let style = if for_terminal { TerminalStyle::for_stdout() } else { TerminalStyle::plain() };
         OutputFormat { json: json || self.options.json, for_terminal, style }
     }
 
-    fn redo(&self, number: usize, out: Output<'_>) -> Result<ParsedCommand, ShellError> {
+    fn redo(&self, number: usize, out: OutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history.get(number).ok_or_else(missing)?;
         if self.mode == OutputMode::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
         match parse_command(&words::split(line).map_err(ShellError::usage)?)? {
-            ParsedCommand { command: Command::Redo { .. }, .. } => {
+            ParsedCommand { command: ShellCommand::Redo { .. }, .. } => {
                 Err(ShellError::usage("redo: cannot repeat another redo"))
             }
             parsed => Ok(parsed),
         }
     }
 
-    async fn run(&mut self, command: &Command, format: OutputFormat, out: Output<'_>) -> Result<(), ShellError> {
+    async fn run(
+        &mut self,
+        command: &ShellCommand,
+        format: OutputFormat,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellError> {
         match command {
-            Command::Help { topic } => help::print(topic.as_deref(), out),
-            Command::History => self.print_history(format, out),
-            Command::Version => help::print_version(format.json, out),
-            Command::PrintWatches { on: None } => {
+            ShellCommand::Help { topic } => help::print(topic.as_deref(), out),
+            ShellCommand::History => self.print_history(format, out),
+            ShellCommand::Version => help::print_version(format.json, out),
+            ShellCommand::PrintWatches { on: None } => {
                 Ok(writeln!(out, "printwatches is {}", if self.watches.is_printing() { "on" } else { "off" })?)
             }
-            Command::PrintWatches { on: Some(on) } => {
+            ShellCommand::PrintWatches { on: Some(on) } => {
                 self.watches.set_printing(*on);
                 Ok(())
             }
-            Command::RemoveWatches { path, kinds } => match self.watches.remove(path, *kinds, self.client.state()) {
+            ShellCommand::RemoveWatches { path, kinds } => match self.watches.remove(path, *kinds, self.client.state())
+            {
                 0 => Err(ShellError::refused(format_args!("KeeperErrorCode = No such watcher for {path}"))),
                 _ => Ok(()),
             },
-            Command::Close => {
+            ShellCommand::Close => {
                 self.close().await;
                 Ok(())
             }
-            Command::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
+            ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
                 let (client, watches, options) = (&self.client, &mut self.watches, &self.options);
                 CommandRunner { client, watches, options, format }.run(command, out).await
@@ -153,7 +159,7 @@ impl Shell {
         }
     }
 
-    fn print_history(&self, format: OutputFormat, out: Output<'_>) -> Result<(), ShellError> {
+    fn print_history(&self, format: OutputFormat, out: OutputWriter<'_>) -> Result<(), ShellError> {
         // Print the last 11 commands, as `zkCli.sh` does.
         let first = self.history.len().saturating_sub(11);
         for (number, line) in self.history.iter().map(|line| redact(line)).enumerate().skip(first) {

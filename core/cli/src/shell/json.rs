@@ -90,15 +90,15 @@ impl DataJson {
 #[derive(Debug, Serialize)]
 pub(super) struct QuotaJson<'a> {
     pub(super) path: &'a str,
-    pub(super) limits: QuotaValues<'a>,
-    pub(super) used: QuotaValues<'a>,
+    pub(super) limits: QuotaValuesJson<'a>,
+    pub(super) used: QuotaValuesJson<'a>,
 }
 
 /// Serialises all four values of a quota znode, with -1 for a value that is not set.
 #[derive(Debug)]
-pub(super) struct QuotaValues<'a>(pub(super) &'a Quota);
+pub(super) struct QuotaValuesJson<'a>(pub(super) &'a Quota);
 
-impl Serialize for QuotaValues<'_> {
+impl Serialize for QuotaValuesJson<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(quota::values(self.0))
     }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn quotas_have_all_four_numbers() {
         let (limits, used) = (quota::with_limits(&quota::QuotaLimits::new()), Quota::used(2, 6));
-        let json = QuotaJson { path: "/a", limits: QuotaValues(&limits), used: QuotaValues(&used) };
+        let json = QuotaJson { path: "/a", limits: QuotaValuesJson(&limits), used: QuotaValuesJson(&used) };
         let json = serde_json::to_value(json).unwrap();
         assert_eq!((&json["limits"]["byteHardLimit"], &json["used"]["bytes"]), (&(-1).into(), &6.into()));
     }

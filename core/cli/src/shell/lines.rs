@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
-use super::failure::ShellError;
+use super::error::ShellError;
 
 /// A line reader that, unlike tokio's, can continue after a line that is not UTF-8.
 pub(super) struct LineReader<R> {

@@ -8,29 +8,29 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::client::ClientBuilder;
 use menagerie_core::properties;
-use menagerie_core::security::sasl::{Jaas, KerberosConfig, Login};
+use menagerie_core::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
 
-use super::failure::ShellError;
+use super::error::ShellError;
 
-pub(super) enum Credentials {
+pub(super) enum SaslCredentials {
     None,
-    Password(Login),
+    Password(DigestLogin),
     Kerberos(KerberosConfig),
 }
 
-impl Credentials {
+impl SaslCredentials {
     /// Reads the credentials as a Java client would. `jaas` takes precedence over the JAAS file named in `properties`.
     pub(super) fn read(jaas: Option<&Path>, properties: Option<&Path>) -> Result<Self, ShellError> {
         let properties = properties.map(read_properties).transpose()?.unwrap_or_default();
         let get = |key: &str| properties.get(key).map(String::as_str);
         let sasl_enabled = get("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let configured = get("java.security.auth.login.config").filter(|_| sasl_enabled).map(Path::new);
-        let Some(file) = jaas.or(configured) else { return Ok(Credentials::None) };
+        let Some(file) = jaas.or(configured) else { return Ok(SaslCredentials::None) };
         let text = fs::read_to_string(file).map_err(|error| file_error(file, error))?;
-        let jaas = Jaas::parse(&text).map_err(|error| file_error(file, error))?;
+        let jaas = JaasConfig::parse(&text).map_err(|error| file_error(file, error))?;
         let section = get("zookeeper.sasl.clientconfig").unwrap_or("Client");
         let Some(mut kerberos) = jaas.kerberos(section) else {
-            return jaas.login(section).map(Credentials::Password).map_err(|error| file_error(file, error));
+            return jaas.login(section).map(SaslCredentials::Password).map_err(|error| file_error(file, error));
         };
         kerberos.krb5_conf = get("java.security.krb5.conf").map(PathBuf::from);
         if let Some(principal) = get("zookeeper.server.principal") {
@@ -41,7 +41,7 @@ impl Credentials {
         if let Some(realm) = get("zookeeper.server.realm").filter(|_| !kerberos.server_principal.contains('@')) {
             kerberos.server_principal.extend(["@", realm]);
         }
-        Ok(Credentials::Kerberos(kerberos))
+        Ok(SaslCredentials::Kerberos(kerberos))
     }
 
     #[cfg_attr(
@@ -50,12 +50,12 @@ impl Credentials {
     )]
     pub(super) fn apply_to(self, builder: ClientBuilder) -> Result<ClientBuilder, ShellError> {
         match self {
-            Credentials::None => Ok(builder),
-            Credentials::Password(login) => Ok(builder.sasl_login(login)),
+            SaslCredentials::None => Ok(builder),
+            SaslCredentials::Password(login) => Ok(builder.sasl_login(login)),
             #[cfg(feature = "kerberos")]
-            Credentials::Kerberos(kerberos) => Ok(builder.kerberos(kerberos)),
+            SaslCredentials::Kerberos(kerberos) => Ok(builder.kerberos(kerberos)),
             #[cfg(not(feature = "kerberos"))]
-            Credentials::Kerberos(_) => {
+            SaslCredentials::Kerberos(_) => {
                 Err(ShellError::usage(menagerie_core::security::kerberos::KerberosError::NotBuilt))
             }
         }

@@ -1,8 +1,8 @@
 //! The `menagerie cli` shell, as a library so that it can be tested. It accepts the commands of ZooKeeper's `zkCli.sh`,
 //! and produces the same output wherever scripts may parse it.
 //!
-//! A line from the terminal or a pipe goes to a `Shell`, which splits it into words, parses them into a `Command`, and
-//! runs that against the client. Watch events are printed asynchronously through an `EventPrinter`.
+//! A line from the terminal or a pipe goes to a `Shell`, which splits it into words, parses them into a `ShellCommand`,
+//! and runs that against the client. Watch events are printed asynchronously through an `EventPrinter`.
 //!
 //! The shell uses only the client and does not depend on server code.
 
@@ -12,8 +12,8 @@ mod command;
 mod complete;
 mod connect;
 mod contents;
+mod error;
 mod execute;
-mod failure;
 mod find;
 mod format;
 mod help;
@@ -38,16 +38,16 @@ use std::sync::Arc;
 use tokio::io::BufReader;
 use tokio::runtime::Handle;
 
-use command::Command;
+use command::ShellCommand;
 use connect::{wait_for_outage, wait_for_session};
 use lines::LineReader;
 use parser::parse_command;
-use style::Style;
+use style::TerminalStyle;
 
-pub use failure::{ShellError, exit_code};
+pub use error::{ShellError, exit_code};
 pub use interpreter::{OutputMode, Shell, ShellFlow};
 pub use options::{ShellOptions, accept_single_dashes};
-pub use output::Output;
+pub use output::OutputWriter;
 pub use watches::EventPrinter;
 
 /// Runs `menagerie cli` and returns the process exit code (see [`exit_code`]).
@@ -58,7 +58,7 @@ pub use watches::EventPrinter;
 /// # Cancel safety
 /// Dropping the future does not close the session, which is left to expire.
 pub async fn run(options: ShellOptions) -> u8 {
-    let style = Style::detect();
+    let style = TerminalStyle::for_stderr();
     let outcome = if !options.command.is_empty() {
         run_one(options).await
     } else if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
@@ -93,17 +93,17 @@ async fn run_one(options: ShellOptions) -> Result<u8, ShellError> {
     // Parse first, so that usage errors and local commands need no connection.
     let parsed = parse_command(&options.command)?;
     match parsed.command {
-        Command::Help { topic } => help::print(topic.as_deref(), &mut out)?,
-        Command::Version => help::print_version(options.json || parsed.json, &mut out)?,
+        ShellCommand::Help { topic } => help::print(topic.as_deref(), &mut out)?,
+        ShellCommand::Version => help::print_version(options.json || parsed.json, &mut out)?,
         // These commands are no-ops in one-shot mode, which has no history, watches or open session.
-        Command::History | Command::PrintWatches { .. } | Command::Close | Command::Quit => {}
+        ShellCommand::History | ShellCommand::PrintWatches { .. } | ShellCommand::Close | ShellCommand::Quit => {}
         _ => run_one_on_server(options, &mut out).await?,
     }
     out.flush()?;
     Ok(exit_code::OK)
 }
 
-async fn run_one_on_server(options: ShellOptions, out: Output<'_>) -> Result<(), ShellError> {
+async fn run_one_on_server(options: ShellOptions, out: OutputWriter<'_>) -> Result<(), ShellError> {
     let words = options.command.clone();
     let mut shell = open_non_interactive(options.clone())?;
     wait_for_session(shell.client(), &options).await?;
@@ -116,7 +116,7 @@ async fn run_one_on_server(options: ShellOptions, out: Output<'_>) -> Result<(),
     outcome
 }
 
-async fn run_terminal(options: ShellOptions, style: Style) -> Result<u8, ShellError> {
+async fn run_terminal(options: ShellOptions, style: TerminalStyle) -> Result<u8, ShellError> {
     let runtime = Handle::current();
     let shell = tokio::task::spawn_blocking(move || terminal::run(options, style, &runtime));
     match shell.await {
@@ -125,7 +125,7 @@ async fn run_terminal(options: ShellOptions, style: Style) -> Result<u8, ShellEr
     }
 }
 
-async fn run_pipe(options: ShellOptions, style: Style) -> Result<u8, ShellError> {
+async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, ShellError> {
     let mut shell = open_non_interactive(options.clone())?;
     wait_for_session(shell.client(), &options).await?;
     let code = run_lines(&mut shell, &options, style).await;
@@ -137,7 +137,7 @@ async fn run_pipe(options: ShellOptions, style: Style) -> Result<u8, ShellError>
 ///
 /// As in `zkCli.sh`, a failed command does not stop the script. The remaining commands are skipped if no server is
 /// reachable for a session timeout, because no user is present to cancel the wait.
-async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: Style) -> u8 {
+async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalStyle) -> u8 {
     let mut out = std::io::stdout();
     let mut lines = LineReader::new(BufReader::new(tokio::io::stdin()));
     let mut code = exit_code::OK;
@@ -173,7 +173,7 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: Style) -> u
 async fn run_line(
     shell: &mut Shell,
     line: Result<String, ShellError>,
-    out: Output<'_>,
+    out: OutputWriter<'_>,
 ) -> Result<ShellFlow, ShellError> {
     let flow = shell.run_line(&line?, out).await?;
     out.flush()?;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 use menagerie_core::security::kerberos::KerberosEnvironment;
 
-use super::failure::ShellError;
+use super::error::ShellError;
 use super::help;
-use super::login::Credentials;
+use super::login::SaslCredentials;
 
 /// Command-line options of the shell.
 #[derive(Debug, Clone, clap::Args)]
@@ -92,13 +92,13 @@ impl ShellOptions {
             return KerberosEnvironment::default();
         }
         match self.credentials() {
-            Ok(Credentials::Kerberos(kerberos)) => KerberosEnvironment::default().with_initiator(&kerberos),
+            Ok(SaslCredentials::Kerberos(kerberos)) => KerberosEnvironment::default().with_initiator(&kerberos),
             _ => KerberosEnvironment::default(),
         }
     }
 
-    fn credentials(&self) -> Result<Credentials, ShellError> {
-        Credentials::read(self.jaas.as_deref(), self.client_configuration.as_deref())
+    fn credentials(&self) -> Result<SaslCredentials, ShellError> {
+        SaslCredentials::read(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 }
 

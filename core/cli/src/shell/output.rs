@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use super::style::Style;
+use super::style::TerminalStyle;
 
 /// The output settings of one command.
 #[derive(Debug, Clone, Copy)]
@@ -14,16 +14,16 @@ pub(super) struct OutputFormat {
     /// Whether the output goes to a terminal. If so, control characters are escaped and human-readable layouts are
     /// used.
     pub(super) for_terminal: bool,
-    pub(super) style: Style,
+    pub(super) style: TerminalStyle,
 }
 
 impl OutputFormat {
     /// Writes a value as one line of JSON.
-    pub(super) fn json(out: Output<'_>, value: &impl Serialize) -> std::io::Result<()> {
+    pub(super) fn json(out: OutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
         serde_json::to_writer(&mut *out, value)?;
         out.write_all(b"\n")
     }
 }
 
 /// The writer that commands print to.
-pub type Output<'a> = &'a mut (dyn Write + Send);
+pub type OutputWriter<'a> = &'a mut (dyn Write + Send);

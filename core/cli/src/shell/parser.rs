@@ -1,14 +1,14 @@
-//! Parses the words of a line into a [`Command`], or reports a usage error.
+//! Parses the words of a line into a [`ShellCommand`], or reports a usage error.
 //!
 //! Parsing does no I/O. The name and syntax of each command come from its `CommandSpec`.
 
 use super::args::ParsedArgs;
 use super::catalogue::{commands, find};
-use super::command::Command;
+use super::command::ShellCommand;
 
 /// The reason why a line is not a valid command.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ParseError {
+pub(super) enum CommandParseError {
     /// The command does not exist. `hint` suggests an alternative.
     Unknown { name: String, hint: String },
     /// The command exists, but its arguments are invalid.
@@ -18,7 +18,7 @@ pub(super) enum ParseError {
 /// A parsed command with its output flag and warnings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ParsedCommand {
-    pub(super) command: Command,
+    pub(super) command: ShellCommand,
     /// Whether `--json` was given.
     pub(super) json: bool,
     /// Non-fatal warnings to print, such as deprecation notices.
@@ -26,21 +26,21 @@ pub(super) struct ParsedCommand {
 }
 
 /// Parses a command from its words. The first word is the command's name.
-pub(super) fn parse_command(words: &[String]) -> Result<ParsedCommand, ParseError> {
+pub(super) fn parse_command(words: &[String]) -> Result<ParsedCommand, CommandParseError> {
     let (name, rest) = words.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let Some(spec) = find(name) else { return Err(unknown_command(name)) };
     if rest.iter().any(|word| word == "-?" || word == "--help") {
-        let command = Command::Help { topic: Some(spec.name.to_owned()) };
+        let command = ShellCommand::Help { topic: Some(spec.name.to_owned()) };
         return Ok(ParsedCommand { command, json: false, warnings: Vec::new() });
     }
     let parsed = ParsedArgs::parse(spec.flags, rest).and_then(|mut args| {
         let (command, json) = ((spec.parse)(&mut args)?, args.has("json"));
         Ok(ParsedCommand { command, json, warnings: args.finish()? })
     });
-    parsed.map_err(|detail| ParseError::Usage { name: spec.name, detail })
+    parsed.map_err(|detail| CommandParseError::Usage { name: spec.name, detail })
 }
 
-fn unknown_command(name: &str) -> ParseError {
+fn unknown_command(name: &str) -> CommandParseError {
     // Suggestions for removed commands, Unix shell commands and the names of protocol operations.
     let suggestions = [
         ("exit", "quit"),
@@ -60,7 +60,7 @@ fn unknown_command(name: &str) -> ParseError {
         Some(command) => format!("did you mean `{command}`?"),
         None => "`help` lists the commands".to_owned(),
     };
-    ParseError::Unknown { name: name.to_owned(), hint }
+    CommandParseError::Unknown { name: name.to_owned(), hint }
 }
 
 #[cfg(test)]
@@ -69,32 +69,41 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::shell::command::{DataFormat, WatchKinds};
-    use crate::shell::quota::QuotaLimit;
+    use crate::shell::command::{DataFormat, WatchKindFilter};
+    use crate::shell::quota::QuotaLimitKind;
     use crate::shell::words;
     use menagerie_core::client::{AddWatchMode, Version};
     use menagerie_core::wire::CreateMode;
 
-    fn parse(line: &str) -> Result<Command, ParseError> {
+    fn parse(line: &str) -> Result<ShellCommand, CommandParseError> {
         parse_command(&words::split(line).unwrap()).map(|parsed| parsed.command)
     }
 
     #[test]
     fn parses_zkcli_syntax() {
         let path = || "/a".to_owned();
-        let create = |mode, ttl| Command::Create { path: path(), data: b"x".to_vec(), mode, ttl, acl: None };
+        let create = |mode, ttl| ShellCommand::Create { path: path(), data: b"x".to_vec(), mode, ttl, acl: None };
         let ttl = Some(Duration::from_millis(5));
         let table = [
-            ("ls /a", Command::Ls { path: path(), stat: false, watch: false, recursive: false }),
-            ("ls -swR /a/", Command::Ls { path: path(), stat: true, watch: true, recursive: true }),
-            ("LS /a -R", Command::Ls { path: path(), stat: false, watch: false, recursive: true }),
-            ("get -x /a", Command::Get { path: path(), stat: false, watch: false, data_format: DataFormat::HexDump }),
+            ("ls /a", ShellCommand::Ls { path: path(), stat: false, watch: false, recursive: false }),
+            ("ls -swR /a/", ShellCommand::Ls { path: path(), stat: true, watch: true, recursive: true }),
+            ("LS /a -R", ShellCommand::Ls { path: path(), stat: false, watch: false, recursive: true }),
+            (
+                "get -x /a",
+                ShellCommand::Get { path: path(), stat: false, watch: false, data_format: DataFormat::HexDump },
+            ),
             (
                 "set -s /a 'x y' -v 2",
-                Command::Set { path: path(), data: b"x y".to_vec(), stat: true, version: Version::Is(2) },
+                ShellCommand::Set { path: path(), data: b"x y".to_vec(), stat: true, version: Version::Is(2) },
             ),
-            ("set -b /a eA==", Command::Set { path: path(), data: b"x".to_vec(), stat: false, version: Version::Any }),
-            ("set /a -- -1", Command::Set { path: path(), data: b"-1".to_vec(), stat: false, version: Version::Any }),
+            (
+                "set -b /a eA==",
+                ShellCommand::Set { path: path(), data: b"x".to_vec(), stat: false, version: Version::Any },
+            ),
+            (
+                "set /a -- -1",
+                ShellCommand::Set { path: path(), data: b"-1".to_vec(), stat: false, version: Version::Any },
+            ),
             ("create /a x", create(CreateMode::Persistent, None)),
             ("create -s /a x", create(CreateMode::PersistentSequential, None)),
             ("create -e /a x", create(CreateMode::Ephemeral, None)),
@@ -102,23 +111,23 @@ mod tests {
             ("create -c /a x", create(CreateMode::Container, None)),
             ("create -t 5 /a x", create(CreateMode::PersistentWithTtl, ttl)),
             ("create -s -t 5 /a x", create(CreateMode::PersistentSequentialWithTtl, ttl)),
-            ("delete /a", Command::Delete { path: path(), version: Version::Any }),
-            ("deleteall /a -b 10", Command::DeleteAll { path: path(), batch: 10 }),
-            ("stat -w /a", Command::Stat { path: path(), watch: true }),
-            ("getEphemerals", Command::GetEphemerals { prefix: "/".to_owned() }),
-            ("addWatch -m PERSISTENT /a", Command::AddWatch { path: path(), mode: AddWatchMode::Persistent }),
-            ("removewatches /a -d", Command::RemoveWatches { path: path(), kinds: WatchKinds::Data }),
-            ("printwatches off", Command::PrintWatches { on: Some(false) }),
-            ("printwatches", Command::PrintWatches { on: None }),
-            ("tree", Command::Tree { path: "/".to_owned(), depth: None, stat: false }),
-            ("recipes /a --json", Command::Recipes { path: path() }),
+            ("delete /a", ShellCommand::Delete { path: path(), version: Version::Any }),
+            ("deleteall /a -b 10", ShellCommand::DeleteAll { path: path(), batch: 10 }),
+            ("stat -w /a", ShellCommand::Stat { path: path(), watch: true }),
+            ("getEphemerals", ShellCommand::GetEphemerals { prefix: "/".to_owned() }),
+            ("addWatch -m PERSISTENT /a", ShellCommand::AddWatch { path: path(), mode: AddWatchMode::Persistent }),
+            ("removewatches /a -d", ShellCommand::RemoveWatches { path: path(), kinds: WatchKindFilter::Data }),
+            ("printwatches off", ShellCommand::PrintWatches { on: Some(false) }),
+            ("printwatches", ShellCommand::PrintWatches { on: None }),
+            ("tree", ShellCommand::Tree { path: "/".to_owned(), depth: None, stat: false }),
+            ("recipes /a --json", ShellCommand::Recipes { path: path() }),
             (
                 "delquota -n -B /a",
-                Command::DelQuota { path: path(), only: vec![QuotaLimit::Count, QuotaLimit::BytesHard] },
+                ShellCommand::DelQuota { path: path(), only: vec![QuotaLimitKind::Count, QuotaLimitKind::BytesHard] },
             ),
-            ("config -c", Command::Config { client: true, watch: false, stat: false }),
-            ("get -?", Command::Help { topic: Some("get".to_owned()) }),
-            ("redo 3", Command::Redo { number: 3 }),
+            ("config -c", ShellCommand::Config { client: true, watch: false, stat: false }),
+            ("get -?", ShellCommand::Help { topic: Some("get".to_owned()) }),
+            ("redo 3", ShellCommand::Redo { number: 3 }),
         ];
         for (line, command) in table {
             assert_eq!(parse(line), Ok(command), "{line}");
@@ -160,7 +169,7 @@ mod tests {
         ];
         for (line, words) in table {
             match parse(line) {
-                Err(ParseError::Usage { detail, .. }) => assert!(detail.contains(words), "{line}: {detail}"),
+                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains(words), "{line}: {detail}"),
                 other => panic!("{line}: {other:?}"),
             }
         }
@@ -179,7 +188,7 @@ mod tests {
     #[test]
     fn unknown_commands_get_a_hint() {
         let hint = |line: &str| match parse(line) {
-            Err(ParseError::Unknown { hint, .. }) => hint,
+            Err(CommandParseError::Unknown { hint, .. }) => hint,
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(hint("rmr /a"), "did you mean `deleteall`?");
@@ -206,7 +215,7 @@ mod tests {
     #[test]
     fn parses_incremental_and_bulk_reconfig() {
         let reconfig = |line: &str| match parse(line).unwrap() {
-            Command::Reconfig(reconfig) => reconfig,
+            ShellCommand::Reconfig(reconfig) => reconfig,
             other => panic!("{other:?}"),
         };
         let incremental = reconfig("reconfig -s -v 1f -remove 3,4 -add server.5=H:1:2;3");

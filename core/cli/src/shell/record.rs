@@ -4,7 +4,7 @@ use menagerie_core::inspect::acl;
 use menagerie_core::wire::{Acl, CreateMode, path};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::contents::Znode;
+use super::contents::ZnodeContents;
 use super::json::{DataJson, acl as acl_text};
 use crate::text::hex;
 
@@ -16,7 +16,7 @@ const FORMAT_VERSION: u32 = 1;
 pub(super) enum ExportLine {
     ExportHeader(ExportHeader),
     Znode(ZnodeRecord),
-    EndMarker(EndMarker),
+    ExportEndMarker(ExportEndMarker),
 }
 
 /// The first line of an export file.
@@ -32,7 +32,7 @@ pub(super) struct ExportHeader {
 /// The last line of an export file. A file without it is truncated.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct EndMarker {
+pub(super) struct ExportEndMarker {
     end: bool,
     /// Number of znode records in the file.
     pub(super) znodes: u64,
@@ -100,14 +100,14 @@ impl ExportHeader {
     }
 }
 
-impl EndMarker {
+impl ExportEndMarker {
     pub(super) fn new(znodes: u64) -> Self {
         Self { end: true, znodes }
     }
 }
 
-impl From<&Znode> for ZnodeRecord {
-    fn from(znode: &Znode) -> Self {
+impl From<&ZnodeContents> for ZnodeRecord {
+    fn from(znode: &ZnodeContents) -> Self {
         let owner = znode.stat.ephemeral_owner;
         let (data, base64) = match DataJson::of(&znode.data) {
             _ if znode.data.is_empty() => (None, None),
@@ -195,7 +195,7 @@ impl ExportLine {
             return Ok(Self::ExportHeader(head));
         }
         if value.get("end").is_some() {
-            return serde_json::from_value(value).map(Self::EndMarker).map_err(json);
+            return serde_json::from_value(value).map(Self::ExportEndMarker).map_err(json);
         }
         let record: ZnodeRecord = serde_json::from_value(value).map_err(json)?;
         record.check()?;
@@ -211,12 +211,12 @@ mod tests {
     use menagerie_core::wire::{Perms, Stat};
     use proptest::prelude::*;
 
-    fn znode(data: Vec<u8>, acl: Vec<Acl>, stat: Stat) -> Znode {
-        Znode { path: "/a".to_owned(), stat, data: Bytes::from(data), acl }
+    fn znode(data: Vec<u8>, acl: Vec<Acl>, stat: Stat) -> ZnodeContents {
+        ZnodeContents { path: "/a".to_owned(), stat, data: Bytes::from(data), acl }
     }
 
     #[test]
-    fn a_plain_znode_is_a_short_line() {
+    fn default_fields_are_omitted_from_a_record() {
         let record = ZnodeRecord::from(&znode(b"x".to_vec(), Acl::open(), Stat::default()));
         assert_eq!(serde_json::to_string(&record).unwrap(), r#"{"path":"/a","data":"x"}"#);
         let stat = Stat { ephemeral_owner: 0x1f, cversion: 3, num_children: 1, ..Stat::default() };
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_cannot_be_are_explained() {
+    fn invalid_lines_are_rejected_with_a_reason() {
         for (line, words) in [
             ("x", "expected value"),
             ("[]", "not a JSON object"),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_that_no_server_tells_can_be_written_by_hand() {
+    fn hand_written_ttl_record_is_parsed() {
         let line = br#"{"path":"/t","kind":"ttl","ttl":5000}"#;
         let ExportLine::Znode(record) = ExportLine::parse(line).unwrap() else { panic!() };
         assert_eq!((record.mode(), record.ttl), (CreateMode::PersistentWithTtl, Some(5000)));
@@ -259,7 +259,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(data in prop::collection::vec(any::<u8>(), 0..40), id in "[a-z:=/+]{0,12}", perms in 0..32) {
+        fn records_round_trip(
+            data in prop::collection::vec(any::<u8>(), 0..40),
+            id in "[a-z:=/+]{0,12}",
+            perms in 0..32,
+        ) {
             let acl = vec![Acl::new(Perms(perms), "digest", id)];
             let record = ZnodeRecord::from(&znode(data.clone(), acl.clone(), Stat::default()));
             let line = serde_json::to_vec(&record).unwrap();

@@ -6,22 +6,22 @@ use std::io::IsTerminal;
 
 use anstyle::AnsiColor::{Blue, Cyan, Green, Red, Yellow};
 
-use super::failure::ShellError;
+use super::error::ShellError;
 
 /// Applies colours to text, or leaves it plain if colours are disabled.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Style {
+pub(super) struct TerminalStyle {
     colours: bool,
 }
 
-impl Style {
+impl TerminalStyle {
     /// Enables colours if standard error is a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
-    pub(super) fn detect() -> Self {
+    pub(super) fn for_stderr() -> Self {
         Self::of(&std::io::stderr())
     }
 
     /// Enables colours if standard output is a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
-    pub(super) fn detect_output() -> Self {
+    pub(super) fn for_stdout() -> Self {
         Self::of(&std::io::stdout())
     }
 

@@ -14,11 +14,11 @@ use tokio::runtime::Handle;
 
 use super::complete::ShellCompleter;
 use super::connect::report_outages;
-use super::failure::ShellError;
+use super::error::ShellError;
 use super::interpreter::{OutputMode, Shell, ShellFlow, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
-use super::style::Style;
+use super::style::TerminalStyle;
 use super::watches::EventPrinter;
 use super::words;
 
@@ -29,7 +29,7 @@ const MAX_HISTORY_LEN: usize = 1000;
 ///
 /// # Errors
 /// Fails if the connection options are invalid or the terminal cannot be used.
-pub(super) fn run(options: ShellOptions, style: Style, runtime: &Handle) -> Result<(), ShellError> {
+pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle) -> Result<(), ShellError> {
     let terminal = |error: ReadlineError| ShellError::usage(format_args!("cannot use the terminal: {error}"));
     let config = Config::builder().completion_type(CompletionType::List).auto_add_history(false);
     let config = config.max_history_size(MAX_HISTORY_LEN).map_err(terminal)?.build();
@@ -65,7 +65,7 @@ pub(super) fn run(options: ShellOptions, style: Style, runtime: &Handle) -> Resu
     Ok(())
 }
 
-fn greet(shell: &Shell, style: Style, runtime: &Handle) {
+fn greet(shell: &Shell, style: TerminalStyle, runtime: &Handle) {
     let connect_timeout = std::time::Duration::from_secs(2);
     let mut states = shell.client().states();
     println!("Menagerie shell. `help` lists the commands, Tab completes, Ctrl-D exits.");
@@ -81,7 +81,7 @@ fn greet(shell: &Shell, style: Style, runtime: &Handle) {
 }
 
 /// Runs one line. Ctrl-C cancels the command.
-fn run_line(shell: &mut Shell, line: &str, style: Style, runtime: &Handle) -> ShellFlow {
+fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handle) -> ShellFlow {
     let mut out = std::io::stdout();
     let client = shell.client().clone();
     let outcome = runtime.block_on(async {
@@ -109,7 +109,7 @@ fn run_line(shell: &mut Shell, line: &str, style: Style, runtime: &Handle) -> Sh
     }
 }
 
-fn printer(printer: impl ExternalPrinter + Send + 'static, style: Style) -> EventPrinter {
+fn printer(printer: impl ExternalPrinter + Send + 'static, style: TerminalStyle) -> EventPrinter {
     let printer = Mutex::new(printer);
     Arc::new(move |text| {
         // Printing events is best effort.

@@ -11,7 +11,7 @@ use futures_core::Stream;
 use menagerie_core::client::{OneshotWatch, PersistentWatch, State, StateWatch, WatchedEvent};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::command::WatchKinds;
+use super::command::WatchKindFilter;
 use super::format::PrintedEvent;
 
 /// Callback that prints asynchronous output such as watch events. On a terminal it prints above the prompt.
@@ -49,14 +49,14 @@ struct ActiveWatch {
     path: String,
     target: WatchTarget,
     /// The watch's events. Weak, because the printing task owns the watch.
-    events: Weak<Mutex<dyn EventSource>>,
+    events: Weak<Mutex<dyn WatchPollFn>>,
     task: AbortHandle,
 }
 
 /// A poll function that yields the next event of a one-shot or persistent watch.
-trait EventSource: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
+trait WatchPollFn: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
 
-impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> EventSource for F {}
+impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> WatchPollFn for F {}
 
 impl ShellWatches {
     /// Creates an empty set of watches, with printing enabled.
@@ -100,32 +100,32 @@ impl ShellWatches {
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
-    pub(super) fn remove(&mut self, path: &str, kinds: WatchKinds, state: State) -> usize {
+    pub(super) fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: State) -> usize {
         self.remove_finished();
-        let matches = |set: &ActiveWatch| {
-            set.path == path
+        let matches = |active_watch: &ActiveWatch| {
+            active_watch.path == path
                 && match kinds {
-                    WatchKinds::All => true,
-                    WatchKinds::Children => set.target != WatchTarget::Data,
-                    WatchKinds::Data => set.target != WatchTarget::Children,
+                    WatchKindFilter::All => true,
+                    WatchKindFilter::Children => active_watch.target != WatchTarget::Data,
+                    WatchKindFilter::Data => active_watch.target != WatchTarget::Children,
                 }
         };
         let (removed, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut self.active).into_iter().partition(matches);
         self.active = kept;
         // Aborting a task drops its watch, which removes the watch from the server.
         let print = self.printer();
-        for set in &removed {
-            if let Some(events) = set.events.upgrade() {
+        for active_watch in &removed {
+            if let Some(events) = active_watch.events.upgrade() {
                 // Print events that the task has not handled yet, so that the abort does not lose them.
                 let _ = print_pending(&events, &mut Context::from_waker(Waker::noop()), &print);
             }
-            set.task.abort();
-            let kind = match set.target {
+            active_watch.task.abort();
+            let kind = match active_watch.target {
                 WatchTarget::Children => "ChildWatchRemoved",
                 WatchTarget::Data => "DataWatchRemoved",
                 WatchTarget::Both => "PersistentWatchRemoved",
             };
-            print(PrintedEvent { state, kind, path: set.path.clone() });
+            print(PrintedEvent { state, kind, path: active_watch.path.clone() });
         }
         removed.len()
     }
@@ -136,16 +136,16 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn spawn_watch(&mut self, path: &str, target: WatchTarget, events: impl EventSource + 'static) {
+    fn spawn_watch(&mut self, path: &str, target: WatchTarget, events: impl WatchPollFn + 'static) {
         self.remove_finished();
-        let events: Arc<Mutex<dyn EventSource>> = Arc::new(Mutex::new(events));
+        let events: Arc<Mutex<dyn WatchPollFn>> = Arc::new(Mutex::new(events));
         let (own, print) = (Arc::clone(&events), self.printer());
         let task = self.tasks.spawn(poll_fn(move |context| print_pending(&own, context, &print)));
         self.active.push(ActiveWatch { path: path.to_owned(), target, events: Arc::downgrade(&events), task });
     }
 
     fn remove_finished(&mut self) {
-        self.active.retain(|set| !set.task.is_finished());
+        self.active.retain(|active_watch| !active_watch.task.is_finished());
         while self.tasks.try_join_next().is_some() {}
     }
 
@@ -161,7 +161,7 @@ impl ShellWatches {
 
 /// Prints the events that are available now. Returns `Ready` once the watch has ended.
 fn print_pending(
-    events: &Mutex<dyn EventSource>,
+    events: &Mutex<dyn WatchPollFn>,
     context: &mut Context<'_>,
     print: &impl Fn(PrintedEvent),
 ) -> Poll<()> {
@@ -193,7 +193,7 @@ mod tests {
         watches.spawn_watch("/w", WatchTarget::Both, move |_: &mut Context<'_>| {
             waiting.take().map_or(Poll::Pending, |event| Poll::Ready(Some(event)))
         });
-        assert_eq!(watches.remove("/w", WatchKinds::All, state), 1);
+        assert_eq!(watches.remove("/w", WatchKindFilter::All, state), 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
             matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),

@@ -5,7 +5,7 @@
 /// Error for a line that ends inside a quoted string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the quote {quote} that opens at column {column} is not closed")]
-pub(super) struct UnclosedQuote {
+pub(super) struct UnclosedQuoteError {
     /// The opening quote: `'` or `"`.
     pub(super) quote: char,
     /// Column of the opening quote, in characters, starting at 1.
@@ -16,10 +16,10 @@ pub(super) struct UnclosedQuote {
 ///
 /// # Errors
 /// Fails if a quote is not closed.
-pub(super) fn split(line: &str) -> Result<Vec<String>, UnclosedQuote> {
+pub(super) fn split(line: &str) -> Result<Vec<String>, UnclosedQuoteError> {
     let scan = scan(line);
     match scan.open {
-        Some((quote, column)) => Err(UnclosedQuote { quote, column }),
+        Some((quote, column)) => Err(UnclosedQuoteError { quote, column }),
         None => Ok(scan.words.into_iter().map(|word| word.text).collect()),
     }
 }
@@ -27,11 +27,11 @@ pub(super) fn split(line: &str) -> Result<Vec<String>, UnclosedQuote> {
 /// Splits an incomplete line for tab completion. Like [`split`], but an unclosed quote extends to the end of the line.
 ///
 /// The last word is the one under the cursor. It is empty if the line ends in whitespace.
-pub(super) fn split_partial(line: &str) -> Vec<Word> {
+pub(super) fn split_partial(line: &str) -> Vec<ShellWord> {
     let scan = scan(line);
     let mut words = scan.words;
     if !scan.inside {
-        words.push(Word { start: line.len(), text: String::new() });
+        words.push(ShellWord { start: line.len(), text: String::new() });
     }
     words
 }
@@ -45,15 +45,15 @@ pub(super) fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// An unquoted word and its starting byte offset in the line.
+/// A word with its quotes and escapes removed, and its starting byte offset in the line.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Word {
+pub(super) struct ShellWord {
     pub(super) start: usize,
     pub(super) text: String,
 }
 
 struct ScannedLine {
-    words: Vec<Word>,
+    words: Vec<ShellWord>,
     /// The quote that is still open at the end of the line, and its column.
     open: Option<(char, usize)>,
     /// Whether the line ends inside a word.
@@ -61,12 +61,12 @@ struct ScannedLine {
 }
 
 fn scan(line: &str) -> ScannedLine {
-    let mut words: Vec<Word> = Vec::new();
+    let mut words: Vec<ShellWord> = Vec::new();
     let (mut open, mut inside, mut escaped) = (None, false, false);
     for (column, (at, c)) in line.char_indices().enumerate() {
         let quote = open.map(|(quote, _)| quote);
         if !inside && !c.is_whitespace() {
-            words.push(Word { start: at, text: String::new() });
+            words.push(ShellWord { start: at, text: String::new() });
             inside = true;
         }
         let Some(word) = words.last_mut().filter(|_| inside) else { continue };
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn unclosed_quote_is_reported_with_its_column() {
-        assert_eq!(split("set /a 'x").unwrap_err(), UnclosedQuote { quote: '\'', column: 8 });
+        assert_eq!(split("set /a 'x").unwrap_err(), UnclosedQuoteError { quote: '\'', column: 8 });
         assert!(split("\"a\\\"").is_err());
     }
 

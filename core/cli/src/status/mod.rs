@@ -45,11 +45,11 @@ async fn report(
         }
         sleep(RETRY_INTERVAL).await;
     };
-    for (server, answer) in answers.inspect_err(|why| note!("error: {why}")).unwrap_or_default() {
+    for (server, answer) in answers.inspect_err(|reason| note!("error: {reason}")).unwrap_or_default() {
         match answer {
             // Ignore write errors: `grep -q` closes the pipe at its first match.
             Ok(answer) => drop(writeln!(io::stdout(), "{}", show(&server, &answer))),
-            Err(why) => note!("{server}: {why}"),
+            Err(reason) => note!("{server}: {reason}"),
         }
     }
     u8::from(!passed)

@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::handle::RequestDefaults;
 use crate::client::net::connect_string;
-use crate::client::net::connector::Connector;
+use crate::client::net::connector::ServerConnector;
 use crate::client::net::hosts::HostList;
 use crate::client::session::{SessionConfig, SessionSnapshot};
 use crate::client::settings::ReopenSettings;
 use crate::client::task::executor::SessionExecutor;
 use crate::client::task::published::PublishedStatus;
-use crate::client::task::shared::SharedState;
+use crate::client::task::shared::SharedSessionState;
 use crate::client::task::transport;
 use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
 
@@ -41,7 +41,8 @@ impl Client {
     /// The session keeps its ephemeral znodes, but watches must be set again.
     ///
     /// # Errors
-    /// As for [`Client::connect`], and [`Error::is_session_expired`] if the session has expired.
+    /// As for [`Client::connect`], except that refused connections are retried until the timeout. Also fails with
+    /// [`Error::is_session_expired`] if the session has expired.
     pub async fn resume(connect_string: impl AsRef<str>, session: SessionCredentials) -> Result<Client, Error> {
         Client::builder().hosts(connect_string).resume(session).connect().await
     }
@@ -74,7 +75,7 @@ impl ClientBuilder {
     /// Like [`ClientBuilder::connect`], but runs the session's tasks on `executor`.
     pub(crate) async fn connect_in(self, executor: SessionExecutor) -> Result<Client, Error> {
         let wait = self.connect_timeout.unwrap_or(self.session_timeout);
-        // A session to resume shows that the servers exist, so wait for them to come back.
+        // If there is a session to resume, the servers are known to exist, so retry refused connections.
         let should_wait = self.waits_for_servers || self.resume.is_some();
         let client = self.start(executor)?;
         let mut states = client.states();
@@ -83,31 +84,31 @@ impl ClientBuilder {
                 biased;
                 state = states.wait_for(State::is_connected) => match state {
                     state if state.is_connected() => Ok(()),
-                    ended => Err(Cause::from_final_state(ended)),
+                    ended => Err(ErrorCause::from_final_state(ended)),
                 },
-                reason = client.all_hosts_refused(), if !should_wait => Err(Cause::Refused(Box::new(reason))),
+                reason = client.all_hosts_refused(), if !should_wait => Err(ErrorCause::Refused(Box::new(reason))),
             }
         };
         let outcome = tokio::time::timeout(wait, session).await;
         outcome
-            .unwrap_or_else(|_elapsed| Err(Cause::Timeout { reason: client.unavailable_reason().map(Box::new) }))
+            .unwrap_or_else(|_elapsed| Err(ErrorCause::Timeout { reason: client.unavailable_reason().map(Box::new) }))
             .map_err(Error::new)?;
         Ok(client)
     }
 
-    /// Sends `srvr` to each host in turn, without a session.
+    /// Sends `srvr` to each host in turn, without opening a session, and returns each host's response or error.
     #[doc(hidden)]
     pub async fn query_srvr(
         &self,
         timeout: std::time::Duration,
     ) -> Result<Vec<(crate::wire::HostPort, std::io::Result<String>)>, Error> {
-        let (connector, mut answers) = (self.build_connector()?, Vec::new());
+        let (connector, mut responses) = (self.build_connector()?, Vec::new());
         for host in connect_string::parse(&self.hosts)?.0 {
             let query = crate::client::net::four_letter::send_command(connector.clone(), host.clone(), b"srvr");
             let response = tokio::time::timeout(timeout, query).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-            answers.push((host, response.map(|response| String::from_utf8_lossy(&response).into_owned())));
+            responses.push((host, response.map(|response| String::from_utf8_lossy(&response).into_owned())));
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Builds the connector, loading the TLS certificates if TLS is enabled.
@@ -115,11 +116,11 @@ impl ClientBuilder {
         not(feature = "tls"),
         expect(clippy::unnecessary_wraps, reason = "only loading the TLS configuration can fail")
     )]
-    pub(crate) fn build_connector(&self) -> Result<Connector, Error> {
+    pub(crate) fn build_connector(&self) -> Result<ServerConnector, Error> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             let tls = Some(ReloadingConnector::new(tls).map_err(Error::invalid)?);
-            return Ok(Connector { tls, ..self.connector.clone() });
+            return Ok(ServerConnector { tls, ..self.connector.clone() });
         }
         Ok(self.connector.clone())
     }
@@ -159,7 +160,7 @@ impl ClientBuilder {
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),
         };
-        let shared = Arc::new(SharedState {
+        let shared = Arc::new(SharedSessionState {
             state: watch::Sender::new(State::Connecting),
             published: Mutex::new(published),
             failures: watch::Sender::default(),

@@ -23,7 +23,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Fails with [`Error::is_timeout`] if no session is established in time, or with [`Error::is_auth_failed`].
+    /// Fails with [`Error::is_timeout`] if no session is established in time, or with [`Error::is_auth_failed`]. Also
+    /// fails if the TLS certificates can no longer be loaded.
     pub async fn reopen(&self) -> Result<Client, Error> {
         let settings = self.inner.settings.builder().clone();
         Ok(self.with_chroot_on(&settings.connect_in(self.inner.executor.clone()).await?))

@@ -8,7 +8,7 @@ use crate::wire::Zxid;
 use crate::security::tls::TlsFailure;
 
 /// The reason a host did not establish a session. See
-/// [`Status::connect_failure`](crate::client::Status::connect_failure).
+/// [`SessionStatus::connect_failure`](crate::client::SessionStatus::connect_failure).
 ///
 /// Variants are ordered by how far the attempt got. Among several hosts, the greatest failure is the most informative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -44,8 +44,8 @@ pub enum ConnectFailure {
     /// The server's last zxid, given here, is lower than the client's last seen zxid.
     ///
     /// The data was lost or restored from a backup, or a different ensemble runs at this address. The server refuses
-    /// the session until it catches up, which may never happen. [`Client::reopen`](super::Client::reopen) opens a new
-    /// session that accepts the older data.
+    /// the session until it catches up, which may never happen. [`Client::reopen`](crate::client::Client::reopen) opens
+    /// a new session that accepts the older data.
     Behind(Zxid),
 }
 
@@ -115,9 +115,15 @@ impl fmt::Display for ConnectFailure {
             Self::Io(kind) => return kind.fmt(f),
             #[cfg(feature = "tls")]
             Self::Tls(failure) => return failure.fmt(f),
-            Self::TlsRequired => "the server expects TLS on this port: enable TLS in the client (`tls`, zookeeper.client.secure), or use clientPort",
+            Self::TlsRequired => {
+                "the server expects TLS on this port: enable TLS in the client (`tls`, \
+                 zookeeper.client.secure), or use clientPort"
+            }
             #[cfg(feature = "kerberos")]
-            Self::NoTicket => "no Kerberos ticket for the server: run kinit, or check keyTab and zookeeper.server.principal",
+            Self::NoTicket => {
+                "no Kerberos ticket for the server: run kinit, or check keyTab and \
+                 zookeeper.server.principal"
+            }
             Self::UnknownHost => "cannot resolve the host name",
             Self::HandshakeTimedOut => "the server accepted the connection but did not respond",
             Self::InvalidResponse => "the response is not ZooKeeper protocol",
@@ -126,7 +132,8 @@ impl fmt::Display for ConnectFailure {
             Self::Behind(zxid) => {
                 return write!(
                     f,
-                    "the server is behind this client: its last zxid is {zxid}; its data may have been lost or restored from a backup"
+                    "the server is behind this client: its last zxid is {zxid}; its data may have been lost \
+                     or restored from a backup"
                 );
             }
         })

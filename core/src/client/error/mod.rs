@@ -17,18 +17,18 @@ use crate::wire::{ErrorCode, OpCode};
 /// before retrying a write.
 #[derive(Clone)]
 pub struct Error {
-    inner: Arc<Inner>,
+    inner: Arc<ErrorInner>,
 }
 
-struct Inner {
-    cause: Cause,
+struct ErrorInner {
+    cause: ErrorCause,
     op: Option<OpCode>,
     path: Option<Box<str>>,
 }
 
 /// The internal cause of an [`Error`].
 #[derive(Debug, Clone)]
-pub(super) enum Cause {
+pub(super) enum ErrorCause {
     /// The server returned an error code.
     Code { code: ErrorCode, write: bool },
     /// One operation of a multi failed, so none was applied.
@@ -51,33 +51,33 @@ pub(super) enum Cause {
     MalformedReply { error: DecodeError, write: bool },
     /// Text inside the reply could not be parsed.
     MalformedText { expected: Box<str>, write: bool },
-    /// The arguments were invalid, so nothing was sent.
+    /// The arguments or the client's settings were invalid, so nothing was sent.
     Invalid(Box<str>),
 }
 
-impl Cause {
+impl ErrorCause {
     /// Returns the cause that calls fail with after the session has ended in `state`.
     pub(super) fn from_final_state(state: State) -> Self {
         match state {
-            State::Expired => Cause::SessionExpired,
-            State::AuthFailed => Cause::AuthFailed,
-            _ => Cause::Closed,
+            State::Expired => ErrorCause::SessionExpired,
+            State::AuthFailed => ErrorCause::AuthFailed,
+            _ => ErrorCause::Closed,
         }
     }
 }
 
 impl Error {
-    pub(super) fn new(cause: Cause) -> Self {
-        Error { inner: Arc::new(Inner { cause, op: None, path: None }) }
+    pub(super) fn new(cause: ErrorCause) -> Self {
+        Error { inner: Arc::new(ErrorInner { cause, op: None, path: None }) }
     }
 
     pub(super) fn invalid(message: impl fmt::Display) -> Self {
-        Self::new(Cause::Invalid(message.to_string().into()))
+        Self::new(ErrorCause::Invalid(message.to_string().into()))
     }
 
     /// Creates an error whose message names the operation and path.
-    pub(super) fn for_call(cause: Cause, op: OpCode, path: &str) -> Self {
-        Error { inner: Arc::new(Inner { cause, op: Some(op), path: Some(path.into()) }) }
+    pub(super) fn for_call(cause: ErrorCause, op: OpCode, path: &str) -> Self {
+        Error { inner: Arc::new(ErrorInner { cause, op: Some(op), path: Some(path.into()) }) }
     }
 
     /// Returns the client path of the failed call, if it has one. For a multi, this is the path of the operation that
@@ -93,19 +93,19 @@ impl Error {
 
     /// Returns the ZooKeeper error code.
     ///
-    /// Client-side failures also have a code if the protocol defines one: connection loss, session expiry, failed
-    /// authentication, bad arguments and timeouts. Returns `None` for a closed client and for refused connections.
+    /// Client-side failures also have a code if the protocol defines one, such as connection loss, bad arguments or a
+    /// timeout. Returns `None` for a closed client and for refused connections.
     pub fn code(&self) -> Option<ErrorCode> {
         match &self.inner.cause {
-            Cause::Code { code, .. } | Cause::Multi { code, .. } => Some(*code),
-            Cause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
-            Cause::NoChroot(_) => Some(ErrorCode::NoNode),
-            Cause::SessionExpired => Some(ErrorCode::SessionExpired),
-            Cause::AuthFailed => Some(ErrorCode::AuthFailed),
-            Cause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
-            Cause::MalformedReply { .. } | Cause::MalformedText { .. } => Some(ErrorCode::MarshallingError),
-            Cause::Invalid(_) => Some(ErrorCode::BadArguments),
-            Cause::Closed | Cause::Refused(_) => None,
+            ErrorCause::Code { code, .. } | ErrorCause::Multi { code, .. } => Some(*code),
+            ErrorCause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
+            ErrorCause::NoChroot(_) => Some(ErrorCode::NoNode),
+            ErrorCause::SessionExpired => Some(ErrorCode::SessionExpired),
+            ErrorCause::AuthFailed => Some(ErrorCode::AuthFailed),
+            ErrorCause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
+            ErrorCause::MalformedReply { .. } | ErrorCause::MalformedText { .. } => Some(ErrorCode::MarshallingError),
+            ErrorCause::Invalid(_) => Some(ErrorCode::BadArguments),
+            ErrorCause::Closed | ErrorCause::Refused(_) => None,
         }
     }
 
@@ -142,10 +142,10 @@ impl Error {
         self.code() == Some(ErrorCode::SessionExpired)
     }
 
-    /// Returns `true` if the client was closed, by [`Client::close`](super::Client::close) or by dropping its last
-    /// clone.
+    /// Returns `true` if the client was closed, for example by [`Client::close`](crate::client::Client::close), by
+    /// dropping its last clone, or by the shutdown of its runtime.
     pub fn is_closed(&self) -> bool {
-        matches!(self.inner.cause, Cause::Closed)
+        matches!(self.inner.cause, ErrorCause::Closed)
     }
 
     /// Returns `true` if authentication failed. The client can no longer be used.
@@ -154,25 +154,25 @@ impl Error {
     }
 
     /// Returns `true` if a read-only server rejected the write. See
-    /// [`ClientBuilder::allow_read_only`](super::ClientBuilder::allow_read_only).
+    /// [`ClientBuilder::allow_read_only`](crate::client::ClientBuilder::allow_read_only).
     ///
     /// The write was not applied. It may succeed once the client has found a read-write server.
     pub fn is_read_only(&self) -> bool {
         self.code() == Some(ErrorCode::NotReadOnly)
     }
 
-    /// Returns `true` if [connecting](super::ClientBuilder::connect) failed because every host refused the connection
-    /// or could not be resolved.
+    /// Returns `true` if [connecting](crate::client::ClientBuilder::connect) failed because every host refused the
+    /// connection or could not be resolved.
     ///
     /// [`Error::unavailable_reason`] has the details per host. To wait for servers that start later, use
-    /// [`ClientBuilder::wait_for_servers`](super::ClientBuilder::wait_for_servers).
+    /// [`ClientBuilder::wait_for_servers`](crate::client::ClientBuilder::wait_for_servers).
     pub fn is_refused(&self) -> bool {
-        matches!(self.inner.cause, Cause::Refused(_))
+        matches!(self.inner.cause, ErrorCause::Refused(_))
     }
 
     /// Returns `true` if no session was established within
-    /// [`ClientBuilder::connect_timeout`](super::ClientBuilder::connect_timeout), or the request timed out on the
-    /// server.
+    /// [`ClientBuilder::connect_timeout`](crate::client::ClientBuilder::connect_timeout), or the request timed out on
+    /// the server.
     pub fn is_timeout(&self) -> bool {
         matches!(self.code(), Some(ErrorCode::OperationTimeout | ErrorCode::RequestTimeout))
     }
@@ -181,8 +181,8 @@ impl Error {
     /// exist.
     pub fn unavailable_reason(&self) -> Option<&UnavailableReason> {
         match &self.inner.cause {
-            Cause::Timeout { reason } => reason.as_deref(),
-            Cause::NoChroot(reason) | Cause::Refused(reason) => Some(reason),
+            ErrorCause::Timeout { reason } => reason.as_deref(),
+            ErrorCause::NoChroot(reason) | ErrorCause::Refused(reason) => Some(reason),
             _ => None,
         }
     }
@@ -193,9 +193,9 @@ impl Error {
     /// the state before retrying it.
     pub fn may_have_applied(&self) -> bool {
         match &self.inner.cause {
-            Cause::ConnectionLoss { may_have_applied, .. } => *may_have_applied,
-            Cause::MalformedReply { write, .. } | Cause::MalformedText { write, .. } => *write,
-            Cause::Code { code, write } => {
+            ErrorCause::ConnectionLoss { may_have_applied, .. } => *may_have_applied,
+            ErrorCause::MalformedReply { write, .. } | ErrorCause::MalformedText { write, .. } => *write,
+            ErrorCause::Code { code, write } => {
                 *write
                     && matches!(
                         code,
@@ -209,8 +209,8 @@ impl Error {
         }
     }
 
-    /// Returns `true` if the call may succeed when retried on the same client: the connection was lost, or the server
-    /// is overloaded or read-only.
+    /// Returns `true` if the call may succeed when retried: the connection was lost or refused, the operation timed
+    /// out, or the server is overloaded or read-only.
     ///
     /// For writes, also check [`Error::may_have_applied`].
     pub fn is_retryable(&self) -> bool {
@@ -226,7 +226,7 @@ impl Error {
     /// [`Error::path`] returns that operation's path. None of the operations was applied.
     pub fn multi_failure(&self) -> Option<(usize, ErrorCode)> {
         match self.inner.cause {
-            Cause::Multi { index, code, .. } => Some((index, code)),
+            ErrorCause::Multi { index, code, .. } => Some((index, code)),
             _ => None,
         }
     }
@@ -237,7 +237,7 @@ impl Error {
     /// attempted and have [`ErrorCode::RuntimeInconsistency`].
     pub fn multi_codes(&self) -> Option<&[ErrorCode]> {
         match &self.inner.cause {
-            Cause::Multi { codes, .. } => Some(codes),
+            ErrorCause::Multi { codes, .. } => Some(codes),
             _ => None,
         }
     }
@@ -262,38 +262,39 @@ impl fmt::Display for Error {
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for ErrorCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Cause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
+            ErrorCause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
                 write!(
                     f,
-                    "{code}: the server requires authentication (enforce.auth.schemes): configure the client with `sasl` or a JAAS file"
+                    "{code}: the server requires authentication (enforce.auth.schemes): configure the client \
+                     with `sasl` or a JAAS file"
                 )
             }
-            Cause::Code { code, .. } => write!(f, "{code}"),
-            Cause::Multi { index, code, .. } => {
+            ErrorCause::Code { code, .. } => write!(f, "{code}"),
+            ErrorCause::Multi { index, code, .. } => {
                 write!(f, "{code}, in operation {index} of a multi, counted from 0: none was applied")
             }
-            Cause::ConnectionLoss { may_have_applied, reason } => {
+            ErrorCause::ConnectionLoss { may_have_applied, reason } => {
                 write!(f, "connection lost before the reply")?;
                 reason.iter().try_for_each(|reason| write!(f, " ({reason})"))?;
                 f.write_str(if *may_have_applied { "; the write may have been applied" } else { "" })
             }
-            Cause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
-            Cause::SessionExpired => write!(f, "the session has expired"),
-            Cause::Closed => write!(f, "the client is closed"),
-            Cause::AuthFailed => {
+            ErrorCause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
+            ErrorCause::SessionExpired => write!(f, "the session has expired"),
+            ErrorCause::Closed => write!(f, "the client is closed"),
+            ErrorCause::AuthFailed => {
                 write!(f, "the credentials were refused: check the scheme, the user and the password, or the JAAS file")
             }
-            Cause::Refused(reason) => write!(f, "{reason}"),
-            Cause::Timeout { reason: None } => write!(f, "no session within the connect timeout"),
-            Cause::Timeout { reason: Some(reason) } => {
+            ErrorCause::Refused(reason) => write!(f, "{reason}"),
+            ErrorCause::Timeout { reason: None } => write!(f, "no session within the connect timeout"),
+            ErrorCause::Timeout { reason: Some(reason) } => {
                 write!(f, "no session within the connect timeout: {reason}")
             }
-            Cause::MalformedReply { error, .. } => write!(f, "unreadable reply: {error}"),
-            Cause::MalformedText { expected, .. } => write!(f, "unreadable reply, expected {expected}"),
-            Cause::Invalid(message) => write!(f, "{message}"),
+            ErrorCause::MalformedReply { error, .. } => write!(f, "unreadable reply: {error}"),
+            ErrorCause::MalformedText { expected, .. } => write!(f, "unreadable reply, expected {expected}"),
+            ErrorCause::Invalid(message) => write!(f, "{message}"),
         }
     }
 }
@@ -301,7 +302,7 @@ impl fmt::Display for Cause {
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match &self.inner.cause {
-            Cause::MalformedReply { error, .. } => Some(error),
+            ErrorCause::MalformedReply { error, .. } => Some(error),
             _ => None,
         }
     }
@@ -313,20 +314,20 @@ mod tests {
 
     #[test]
     fn only_a_write_that_was_sent_may_have_been_applied() {
-        let lost = |may_have_applied| Error::new(Cause::ConnectionLoss { may_have_applied, reason: None });
+        let lost = |may_have_applied| Error::new(ErrorCause::ConnectionLoss { may_have_applied, reason: None });
         assert!(lost(true).may_have_applied() && lost(true).is_connection_loss() && lost(true).is_retryable());
         assert!(!lost(false).may_have_applied());
-        let code = |code, write| Error::new(Cause::Code { code, write });
+        let code = |code, write| Error::new(ErrorCause::Code { code, write });
         assert!(code(ErrorCode::RequestTimeout, true).may_have_applied());
         assert!(!code(ErrorCode::RequestTimeout, false).may_have_applied());
         assert!(!code(ErrorCode::NodeExists, true).may_have_applied());
-        assert!(!Error::new(Cause::SessionExpired).may_have_applied());
+        assert!(!Error::new(ErrorCause::SessionExpired).may_have_applied());
     }
 
     #[test]
     fn failed_multi_reports_the_code_of_its_failed_operation() {
         let codes = [ErrorCode::Ok, ErrorCode::BadVersion];
-        let error = Error::new(Cause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
+        let error = Error::new(ErrorCause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
         assert!(error.is_bad_version());
         assert_eq!(error.multi_failure(), Some((1, ErrorCode::BadVersion)));
         assert_eq!(error.multi_codes(), Some(&codes[..]));
@@ -334,13 +335,13 @@ mod tests {
 
     #[test]
     fn a_message_names_the_operation_and_the_path() {
-        let cause = Cause::Code { code: ErrorCode::NoNode, write: false };
+        let cause = ErrorCause::Code { code: ErrorCode::NoNode, write: false };
         assert_eq!(Error::for_call(cause, OpCode::GetData, "/a").to_string(), "GetData /a: NONODE");
         assert_eq!(
-            Error::for_call(Cause::AuthFailed, OpCode::Auth, "").to_string(),
+            Error::for_call(ErrorCause::AuthFailed, OpCode::Auth, "").to_string(),
             "Auth: the credentials were refused: check the scheme, the user and the password, or the JAAS file"
         );
-        assert!(Error::new(Cause::Closed).code().is_none());
+        assert!(Error::new(ErrorCause::Closed).code().is_none());
     }
 
     #[test]

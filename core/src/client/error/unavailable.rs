@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use crate::client::HostFailure;
 
-/// The reason a client cannot make progress. See [`Client::unavailable_reason`](super::Client::unavailable_reason).
+/// The reason a client cannot make progress. See
+/// [`Client::unavailable_reason`](crate::client::Client::unavailable_reason).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnavailableReason {
@@ -26,7 +27,7 @@ pub enum UnavailableReason {
         path: String,
     },
     /// The session has expired, and its ephemeral znodes and watches are gone.
-    /// [`Client::reopen`](super::Client::reopen) opens a new session.
+    /// [`Client::reopen`](crate::client::Client::reopen) opens a new session.
     #[non_exhaustive]
     Expired {
         /// Whether the session ended before its timeout could have elapsed. If so, the servers lost their data, a
@@ -81,22 +82,22 @@ impl WaitLabels {
 }
 
 /// Guard that names a resource the application is waiting for, for use in outage warnings. See
-/// [`Client::label_wait`](super::Client::label_wait). It does not keep the session open.
+/// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct WaitLabel {
+pub struct WaitLabelGuard {
     labels: Arc<WaitLabels>,
     label: String,
 }
 
-impl WaitLabel {
+impl WaitLabelGuard {
     pub(crate) fn register(labels: &Arc<WaitLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        WaitLabel { labels: Arc::clone(labels), label }
+        WaitLabelGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for WaitLabel {
+impl Drop for WaitLabelGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -115,8 +116,8 @@ mod tests {
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
         let labels = Arc::new(WaitLabels::default());
-        let held: Vec<_> = (0..7).map(|n| WaitLabel::register(&labels, format!("lock /{n}"))).collect();
-        let twice = WaitLabel::register(&labels, "lock /0".into());
+        let held: Vec<_> = (0..7).map(|n| WaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = WaitLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

@@ -14,9 +14,9 @@ const DEFAULT_PORT: u16 = 2181;
 /// # Errors
 /// Fails if the string is invalid. The message suggests a correction where possible.
 pub(crate) fn parse(text: &str) -> Result<(Vec<HostPort>, Chroot), Error> {
-    parse_strict(text).map_err(|why| {
+    parse_strict(text).map_err(|reason| {
         let hint = suggestion(text).map(|suggestion| format!("; did you mean {suggestion}")).unwrap_or_default();
-        Error::invalid(format_args!("cannot connect to {text:?}: {why}{hint}"))
+        Error::invalid(format_args!("cannot connect to {text:?}: {reason}{hint}"))
     })
 }
 
@@ -137,7 +137,7 @@ mod tests {
     /// with NONODE. `::1:2181` was parsed as an address without a port.
     #[test]
     fn common_mistakes_are_rejected_with_a_suggestion() {
-        for (typed, why, right) in [
+        for (input, reason, corrected) in [
             ("h1/app,h2/app", "the chroot must appear once", "h1,h2/app"),
             ("h1:2181/app,h2:2181", "the chroot must appear once", "h1:2181,h2:2181/app"),
             ("zk://h1:2181,h2:2181/app", "zk:// prefix is not allowed", "h1:2181,h2:2181/app"),
@@ -149,13 +149,13 @@ mod tests {
             ("\"h1:2181,h2:2181\"", "is not host, host:port or [address]:port", "h1:2181,h2:2181"),
             ("h1:2181/app/", "the chroot \"/app/\"", "h1:2181/app"),
         ] {
-            let message = parse(typed).unwrap_err().to_string();
+            let message = parse(input).unwrap_err().to_string();
             assert!(
-                message.contains(why) && message.ends_with(&format!("; did you mean {right}")),
-                "{typed}: {message}"
+                message.contains(reason) && message.ends_with(&format!("; did you mean {corrected}")),
+                "{input}: {message}"
             );
         }
-        for (typed, why) in [
+        for (input, reason) in [
             ("h1:2888:3888", "\"h1:2888:3888\" has more than one port"),
             ("h1:65536", "\"65536\" is not a port"),
             ("h1:,h2", "\"\" is not a port"),
@@ -163,8 +163,8 @@ mod tests {
             ("h1/a,h2/b", "the chroot must appear once, after the last host"),
             ("", "no host given"),
         ] {
-            let message = parse(typed).unwrap_err().to_string();
-            assert_eq!(message, format!("cannot connect to {typed:?}: {why}"));
+            let message = parse(input).unwrap_err().to_string();
+            assert_eq!(message, format!("cannot connect to {input:?}: {reason}"));
         }
     }
 }

@@ -27,7 +27,7 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 /// A future that opens a stream. Dropping it cancels the attempt.
-pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Duplex>>> + Send>>;
+pub type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn Duplex>>> + Send>>;
 
 /// A custom transport that replaces TCP, such as a tunnel or a simulated network. See [`ClientBuilder::connector`].
 ///
@@ -39,12 +39,12 @@ pub trait Connect: fmt::Debug + Send + Sync {
     /// their resources on drop. If an attempt fails, the client tries the next host. If it is slow, the client tries
     /// the next host in parallel and uses the first stream that opens. Report a name that cannot be resolved as
     /// [`io::ErrorKind::NotFound`].
-    fn connect(&self, host: HostPort) -> Connecting;
+    fn connect(&self, host: HostPort) -> ConnectFuture;
 }
 
 /// A client's transport, TLS and SASL configuration for opening connections.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Connector {
+pub(crate) struct ServerConnector {
     /// Custom transport. `None` means TCP.
     pub(crate) transport: Option<Arc<dyn Connect>>,
     /// TLS layer on top of the transport.
@@ -66,7 +66,7 @@ pub(crate) enum ClientStream {
 }
 
 impl ClientStream {
-    /// Writes as much as possible without waiting, just before the stream is closed.
+    /// Writes as much of `bytes` as the stream accepts without blocking. Called just before the stream is closed.
     ///
     /// Also drains unread input: closing a socket with unread data resets the connection, which can discard the bytes
     /// just written.
@@ -89,7 +89,7 @@ impl ClientStream {
     }
 }
 
-impl Connector {
+impl ServerConnector {
     pub(crate) async fn open_for_session(&self, host: &HostPort) -> io::Result<OpenedStream> {
         let stream = self.open(host.clone(), &host.host).await?;
         match &self.login {
@@ -251,7 +251,7 @@ mod tests {
     async fn unresponsive_address_does_not_block_the_others() {
         let addresses: Vec<SocketAddr> = (1..=3).map(|port| ([10, 0, 0, 1], port).into()).collect();
         let connect =
-            async |address: SocketAddr, answers: [Option<u64>; 3]| match answers[usize::from(address.port()) - 1] {
+            async |address: SocketAddr, delays_ms: [Option<u64>; 3]| match delays_ms[usize::from(address.port()) - 1] {
                 Some(0) => Err(io::Error::from(io::ErrorKind::ConnectionRefused)),
                 Some(after_ms) => {
                     tokio::time::sleep(Duration::from_millis(after_ms)).await;
@@ -259,15 +259,15 @@ mod tests {
                 }
                 None => std::future::pending().await,
             };
-        for (answers, first) in [
+        for (delays_ms, first) in [
             ([None, None, Some(5)], Some(3)),
             ([None, Some(0), Some(5)], Some(3)),
             ([Some(300), None, None], Some(1)),
             ([Some(0), Some(5), Some(1)], Some(2)),
             ([Some(0), Some(0), Some(0)], None),
         ] {
-            let opened = connect_to_any(addresses.clone(), |address| connect(address, answers)).await;
-            assert_eq!(opened.ok(), first, "{answers:?}");
+            let opened = connect_to_any(addresses.clone(), |address| connect(address, delays_ms)).await;
+            assert_eq!(opened.ok(), first, "{delays_ms:?}");
         }
         assert!(connect_to_any(Vec::new(), |address| connect(address, [None; 3])).await.is_err());
     }

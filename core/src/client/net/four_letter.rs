@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::connector::{ClientStream, Connector};
+use super::connector::{ClientStream, ServerConnector};
 use crate::wire::{HostPort, Zxid};
 
 /// Limit on the size of a response. Enough for `isro`, `srvr` and the one-line refusal of a disabled command.
@@ -15,7 +15,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server's state as reported by `srvr`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ServerState {
+pub(crate) enum ServingState {
     /// The server has no quorum, or no leader yet.
     NotServing,
     /// The server is serving, and this is its last zxid.
@@ -23,17 +23,17 @@ pub(crate) enum ServerState {
 }
 
 /// Returns whether `isro` reports the host as read-write. Returns `false` if the probe fails.
-pub(crate) async fn probe_writable(connector: Connector, host: HostPort) -> bool {
+pub(crate) async fn probe_writable(connector: ServerConnector, host: HostPort) -> bool {
     send_command(connector, host, b"isro").await.is_ok_and(|response| response == b"rw")
 }
 
 /// Returns the server's state from `srvr`, or `None` if the probe fails or the command is disabled.
-pub(crate) async fn probe_state(connector: Connector, host: HostPort) -> Option<ServerState> {
+pub(crate) async fn probe_state(connector: ServerConnector, host: HostPort) -> Option<ServingState> {
     let response = tokio::time::timeout(PROBE_TIMEOUT, send_command(connector, host, b"srvr")).await.ok()?.ok()?;
     parse_state(&String::from_utf8_lossy(&response))
 }
 
-pub(crate) async fn send_command(connector: Connector, host: HostPort, command: &[u8; 4]) -> io::Result<Vec<u8>> {
+pub(crate) async fn send_command(connector: ServerConnector, host: HostPort, command: &[u8; 4]) -> io::Result<Vec<u8>> {
     send_command_on(connector.open(host.clone(), &host.host).await?, command, MAX_RESPONSE_BYTES).await
 }
 
@@ -50,12 +50,12 @@ pub(crate) async fn send_command_on(
     Ok(response)
 }
 
-fn parse_state(response: &str) -> Option<ServerState> {
+fn parse_state(response: &str) -> Option<ServingState> {
     if response.contains("not currently serving requests") {
-        return Some(ServerState::NotServing);
+        return Some(ServingState::NotServing);
     }
     let zxid = response.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
-    i64::from_str_radix(zxid.trim(), 16).ok().map(|zxid| ServerState::Serving(Zxid(zxid)))
+    i64::from_str_radix(zxid.trim(), 16).ok().map(|zxid| ServingState::Serving(Zxid(zxid)))
 }
 
 #[cfg(test)]
@@ -66,9 +66,9 @@ mod tests {
     fn parses_server_state_from_srvr() {
         let response =
             "Zookeeper version: 3.8.0\nLatency min/avg/max: 0/0.0/0\nZxid: 0x500000003\nMode: leader\nNode count: 5\n";
-        assert_eq!(parse_state(response), Some(ServerState::Serving(Zxid(0x5_0000_0003))));
+        assert_eq!(parse_state(response), Some(ServingState::Serving(Zxid(0x5_0000_0003))));
         let response = "This ZooKeeper instance is not currently serving requests\n";
-        assert_eq!(parse_state(response), Some(ServerState::NotServing));
+        assert_eq!(parse_state(response), Some(ServingState::NotServing));
         assert_eq!(parse_state("srvr is not executed because it is not in the whitelist.\n"), None);
     }
 }

@@ -60,8 +60,8 @@ impl HostList {
 
     /// Returns the last failure of each host that has one.
     pub(crate) fn failures(&self) -> Vec<HostFailure> {
-        let noted = self.all.iter().zip(&self.failures);
-        noted.filter_map(|(host, failure)| Some(HostFailure { host: host.to_string(), failure: (*failure)? })).collect()
+        let pairs = self.all.iter().zip(&self.failures);
+        pairs.filter_map(|(host, failure)| Some(HostFailure { host: host.to_string(), failure: (*failure)? })).collect()
     }
 
     /// Returns the hosts that closed the connection during their last handshake.
@@ -103,7 +103,7 @@ impl HostList {
     /// * All other clients stay.
     pub(crate) fn replace(&mut self, hosts: Vec<HostPort>, current: Option<&HostPort>) -> bool {
         let before = self.all.len();
-        let stays = current.is_none_or(|current| hosts.contains(current));
+        let is_current_kept = current.is_none_or(|current| hosts.contains(current));
         let (mut kept, mut added): (Vec<_>, Vec<_>) = hosts.into_iter().partition(|host| self.all.contains(host));
         self.rng.shuffle(&mut kept);
         self.rng.shuffle(&mut added);
@@ -118,7 +118,7 @@ impl HostList {
         };
         let moves = match current {
             None => false,
-            Some(_) if stays => after > before && self.rng.f64() < 1.0 - before as f64 / after as f64,
+            Some(_) if is_current_kept => after > before && self.rng.f64() < 1.0 - before as f64 / after as f64,
             Some(_) => true,
         };
         self.all = Vec::with_capacity(after);

@@ -11,7 +11,7 @@ use crate::wire::Secret;
 #[derive(Debug)]
 pub(crate) struct KerberosMechanism {
     settings: KerberosConfig,
-    /// The last error, kept so that retries do not log it repeatedly.
+    /// The error of the latest attempt to get a ticket, kept so that retries do not log the same error repeatedly.
     last_error: Mutex<Option<KerberosError>>,
 }
 

@@ -6,7 +6,7 @@ use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
 use crate::security::sasl::{self, DigestResponse, SaslService};
 use crate::wire::Secret;
 
-impl SaslMechanism for sasl::Login {
+impl SaslMechanism for sasl::DigestLogin {
     fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async {
             Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestStep::Begin }) as Box<dyn SaslExchange>)
@@ -15,7 +15,7 @@ impl SaslMechanism for sasl::Login {
 }
 
 struct DigestMd5Exchange {
-    login: sasl::Login,
+    login: sasl::DigestLogin,
     step: DigestStep,
 }
 
@@ -35,13 +35,13 @@ impl SaslExchange for DigestMd5Exchange {
             }
             DigestStep::Challenge => {
                 let nonce = nonce().map_err(|error| format!("cannot generate a random nonce: {error}"))?;
-                let answer =
+                let response =
                     self.login.respond(SaslService::Clients, token, &nonce).map_err(|error| error.to_string())?;
-                let token = answer.token.clone();
-                self.step = DigestStep::Confirmation(answer);
+                let token = response.token.clone();
+                self.step = DigestStep::Confirmation(response);
                 Ok(Some(token))
             }
-            DigestStep::Confirmation(answer) if answer.is_confirmed_by(token) => Ok(None),
+            DigestStep::Confirmation(response) if response.is_confirmed_by(token) => Ok(None),
             DigestStep::Confirmation(_) => {
                 Err("the server failed to prove that it knows the password; it may be an impostor".to_owned())
             }

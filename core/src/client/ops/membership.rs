@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::reads::into_owned_data;
 use crate::client::call::{Call, CallMeta};
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::session::request::{RawResult, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
-use crate::wire::ensemble::{Ensemble, Member};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::proto::{GetDataResponse, PathRequest, ReconfigRequest};
 use crate::wire::{OpCode, Stat};
 
@@ -17,33 +17,36 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// A change to the ensemble's membership. See [`Client::reconfigure`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "nothing is sent before `Client::reconfigure`"]
-pub struct Reconfig {
+pub struct ReconfigBuilder {
     change: MembershipChange,
     version: Option<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum MembershipChange {
-    Incremental { joining: Vec<(i64, Member)>, leaving: Vec<i64> },
-    Whole(Ensemble),
+    Incremental { joining: Vec<(i64, ConfiguredMember)>, leaving: Vec<i64> },
+    Whole(EnsembleConfig),
 }
 
-impl Reconfig {
-    /// Starts an incremental change. Add to it with [`Reconfig::join`] and [`Reconfig::leave`]; other members are
-    /// unaffected.
+impl ReconfigBuilder {
+    /// Starts an incremental change. Add to it with [`ReconfigBuilder::join`] and [`ReconfigBuilder::leave`];
+    /// other members are unaffected.
     pub fn incremental() -> Self {
-        Reconfig { change: MembershipChange::Incremental { joining: Vec::new(), leaving: Vec::new() }, version: None }
+        ReconfigBuilder {
+            change: MembershipChange::Incremental { joining: Vec::new(), leaving: Vec::new() },
+            version: None,
+        }
     }
 
     /// Replaces the whole membership, including groups and weights. The version in `members` is not sent.
-    pub fn whole(members: Ensemble) -> Self {
-        Reconfig { change: MembershipChange::Whole(members), version: None }
+    pub fn whole(members: EnsembleConfig) -> Self {
+        ReconfigBuilder { change: MembershipChange::Whole(members), version: None }
     }
 
     /// Adds a server, or replaces the one with this ID. `member` must include a client address.
     ///
-    /// For a [`Reconfig::whole`] change, this adds the server to the new membership.
-    pub fn join(mut self, id: i64, member: Member) -> Self {
+    /// For a [`ReconfigBuilder::whole`] change, this adds the server to the new membership.
+    pub fn join(mut self, id: i64, member: ConfiguredMember) -> Self {
         match &mut self.change {
             MembershipChange::Incremental { joining, .. } => joining.push((id, member)),
             MembershipChange::Whole(members) => {
@@ -64,8 +67,8 @@ impl Reconfig {
         self
     }
 
-    /// Makes the change fail with BADVERSION unless the configuration has this [`Ensemble::version`]. By default any
-    /// version matches.
+    /// Makes the change fail with BADVERSION unless the configuration has this [`EnsembleConfig::version`]. By default
+    /// any version matches.
     pub fn expect_version(mut self, version: i64) -> Self {
         self.version = Some(version);
         self
@@ -94,19 +97,19 @@ impl Client {
     /// Returns the ensemble configuration and the `Stat` of its znode, ignoring any chroot.
     ///
     /// A standalone server may report no members. Requires ZooKeeper 3.5 or later.
-    pub fn config(&self) -> Call<(Ensemble, Stat)> {
+    pub fn config(&self) -> Call<(EnsembleConfig, Stat)> {
         self.read(OpCode::GetData, CONFIG_PATH, config_request(false), decode_config)
     }
 
     /// Like [`Client::config`], and also sets a watch for the next change.
-    pub fn config_and_watch(&self) -> Call<(Ensemble, Stat, OneshotWatch)> {
+    pub fn config_and_watch(&self) -> Call<(EnsembleConfig, Stat, OneshotWatch)> {
         self.whole_tree().submit_with_watch(
             OpCode::GetData,
             WatchKind::Data,
             CONFIG_PATH,
             config_request(true),
-            |meta, answer| {
-                let (members, stat) = decode_config(meta, answer)?;
+            |meta, result| {
+                let (members, stat) = decode_config(meta, result)?;
                 Ok((members, stat, OneshotWatch::new(meta.take_registration()?)))
             },
         )
@@ -123,7 +126,7 @@ impl Client {
     /// - BADARGUMENTS if too few participants would remain, or a member has no client address.
     /// - NEWCONFIGNOQUORUM if too few of the new members are connected to the leader.
     /// - RECONFIGINPROGRESS if another change is in progress.
-    pub fn reconfigure(&self, change: &Reconfig) -> Call<(Ensemble, Stat)> {
+    pub fn reconfigure(&self, change: &ReconfigBuilder) -> Call<(EnsembleConfig, Stat)> {
         self.write(OpCode::Reconfig, CONFIG_PATH, change.record(), decode_config)
     }
 
@@ -146,8 +149,8 @@ impl Client {
             new_members: new_members.map(str::to_owned),
             config_version,
         };
-        self.write(OpCode::Reconfig, "", record, |meta, answer| {
-            meta.decode::<GetDataResponse>(answer).map(|response| (into_owned_data(response.data), response.stat))
+        self.write(OpCode::Reconfig, "", record, |meta, result| {
+            meta.decode::<GetDataResponse>(result).map(|response| (into_owned_data(response.data), response.stat))
         })
     }
 }
@@ -156,10 +159,10 @@ fn config_request(watch: bool) -> PathRequest {
     PathRequest { path: CONFIG_PATH.to_owned(), watch }
 }
 
-fn decode_config(meta: &mut CallMeta, answer: RawResult) -> Result<(Ensemble, Stat), Error> {
-    let GetDataResponse { data, stat } = meta.decode(answer)?;
+fn decode_config(meta: &mut CallMeta, result: RawResult) -> Result<(EnsembleConfig, Stat), Error> {
+    let GetDataResponse { data, stat } = meta.decode(result)?;
     let malformed =
-        |expected: String| meta.error(Cause::MalformedText { expected: expected.into(), write: meta.write });
+        |expected: String| meta.error(ErrorCause::MalformedText { expected: expected.into(), write: meta.write });
     let data = data.unwrap_or_default();
     let text = std::str::from_utf8(&data).map_err(|error| malformed(error.to_string()))?;
     Ok((text.parse().map_err(malformed)?, stat))
@@ -170,25 +173,25 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn member(host: &str) -> Member {
+    fn member(host: &str) -> ConfiguredMember {
         format!("{host}:2888:3888;2181").parse().unwrap()
     }
 
     #[test]
     fn change_is_sent_as_text_and_empty_lists_as_null() {
-        let record = Reconfig::incremental().join(4, member("d")).join(5, member("e")).leave(1).leave(2);
+        let record = ReconfigBuilder::incremental().join(4, member("d")).join(5, member("e")).leave(1).leave(2);
         let record = record.expect_version(0x1f).record();
         let joining = "server.4=d:2888:3888:participant;0.0.0.0:2181,server.5=e:2888:3888:participant;0.0.0.0:2181";
         assert_eq!((record.joining.as_deref(), record.leaving.as_deref()), (Some(joining), Some("1,2")));
         assert_eq!((record.new_members, record.config_version), (None, 0x1f));
-        let record = Reconfig::incremental().leave(1).record();
+        let record = ReconfigBuilder::incremental().leave(1).record();
         assert_eq!((record.joining, record.config_version), (None, -1));
     }
 
     #[test]
     fn whole_membership_is_sent_without_its_version() {
-        let members: Ensemble = "server.1=a:1:2;3\nserver.9=x:1:2;3\ngroup.1=1:2\nversion=5".parse().unwrap();
-        let record = Reconfig::whole(members).leave(9).join(2, member("b")).record();
+        let members: EnsembleConfig = "server.1=a:1:2;3\nserver.9=x:1:2;3\ngroup.1=1:2\nversion=5".parse().unwrap();
+        let record = ReconfigBuilder::whole(members).leave(9).join(2, member("b")).record();
         let text = "server.1=a:1:2:participant;0.0.0.0:3,server.2=b:2888:3888:participant;0.0.0.0:2181,group.1=1:2";
         assert_eq!(record.new_members.as_deref(), Some(text));
         assert_eq!((record.joining, record.leaving), (None, None));

@@ -7,16 +7,18 @@ use bytes::Bytes;
 use super::options::CreateRecord;
 use super::reads::into_owned_data;
 use crate::client::call::{Call, CallMeta, SentOperations};
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::session::request::RawResult;
 use crate::client::{Client, CreateOptions, Error, Version};
-use crate::wire::proto::{MultiOp, MultiRequest, MultiResponse, MultiResult, PathRequest, PathVersion, SetDataRequest};
+use crate::wire::proto::{
+    MultiOp, MultiRequest, MultiResponse, MultiResult, PathRequest, PathVersionRequest, SetDataRequest,
+};
 use crate::wire::{ErrorCode, OpCode, Stat, path};
 
 /// Builder for an atomic transaction. See [`Client::multi`].
 #[derive(Debug)]
 #[must_use = "nothing is sent before `commit`"]
-pub struct Multi {
+pub struct MultiBuilder {
     client: Client,
     operations: OperationsResult,
 }
@@ -24,7 +26,7 @@ pub struct Multi {
 /// Builder for a batch of reads sent in one round trip. See [`Client::multi_read`].
 #[derive(Debug)]
 #[must_use = "nothing is sent before `commit`"]
-pub struct MultiRead {
+pub struct MultiReadBuilder {
     client: Client,
     operations: OperationsResult,
 }
@@ -48,7 +50,7 @@ impl WireOperations {
     }
 }
 
-/// The outcome of one operation of a [`Multi`].
+/// The outcome of one operation of a [`MultiBuilder`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MultiOutcome {
@@ -70,7 +72,7 @@ pub enum MultiOutcome {
     Checked,
 }
 
-/// The outcome of one operation of a [`MultiRead`].
+/// The outcome of one operation of a [`MultiReadBuilder`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MultiReadOutcome {
@@ -90,25 +92,25 @@ pub enum MultiReadOutcome {
 
 impl Client {
     /// Starts a transaction. Its operations are applied atomically, and each sees the effects of the earlier ones.
-    pub fn multi(&self) -> Multi {
-        Multi { client: self.clone(), operations: Ok(WireOperations::default()) }
+    pub fn multi(&self) -> MultiBuilder {
+        MultiBuilder { client: self.clone(), operations: Ok(WireOperations::default()) }
     }
 
     /// Starts a transaction that is applied only if all of the given znodes exist.
     ///
     /// These preconditions do not count as operations. If a znode is missing, the transaction fails with NONODE and
     /// [`Error::multi_failure`] returns `None`.
-    pub fn multi_while<'a>(&self, exist: impl IntoIterator<Item = &'a str>) -> Multi {
-        exist.into_iter().fold(self.multi(), Multi::require_exists)
+    pub fn multi_while<'a>(&self, exist: impl IntoIterator<Item = &'a str>) -> MultiBuilder {
+        exist.into_iter().fold(self.multi(), MultiBuilder::require_exists)
     }
 
     /// Starts a batch of reads, each of which can fail independently. Requires ZooKeeper 3.6 or later.
-    pub fn multi_read(&self) -> MultiRead {
-        MultiRead { client: self.clone(), operations: Ok(WireOperations::default()) }
+    pub fn multi_read(&self) -> MultiReadBuilder {
+        MultiReadBuilder { client: self.clone(), operations: Ok(WireOperations::default()) }
     }
 }
 
-impl Multi {
+impl MultiBuilder {
     /// Requires that the znode exists and has this version.
     ///
     /// Version −1, which a znode reaches when its version wraps around after 2³² writes, cannot be checked: the
@@ -121,7 +123,7 @@ impl Multi {
             ))));
             return self;
         }
-        self.with(path, |path| [MultiOp::Check(PathVersion { path, version: version.code() })])
+        self.with(path, |path| [MultiOp::Check(PathVersionRequest { path, version: version.code() })])
     }
 
     /// Creates a znode; see [`Client::create`].
@@ -172,7 +174,7 @@ impl Multi {
     }
 }
 
-impl MultiRead {
+impl MultiReadBuilder {
     /// Reads a znode's data and `Stat`.
     pub fn get_data(self, path: &str) -> Self {
         self.with(path, |path| [MultiOp::GetData(PathRequest { path, watch: false })])
@@ -239,7 +241,8 @@ pub(crate) const WRAPPED_VERSION: Version = Version::Is(-1);
 /// An expected version of −1 cannot be sent, so it becomes an unconditional write followed by a check for version 0.
 /// The check passes only if the version was −1.
 pub(crate) fn set(path: String, data: Bytes, version: Version) -> impl Iterator<Item = MultiOp> {
-    let check = (version == WRAPPED_VERSION).then(|| MultiOp::Check(PathVersion { path: path.clone(), version: 0 }));
+    let check =
+        (version == WRAPPED_VERSION).then(|| MultiOp::Check(PathVersionRequest { path: path.clone(), version: 0 }));
     let write = MultiOp::SetData(SetDataRequest { path, data: Some(data), version: version.code() });
     iter::once(write).chain(check)
 }
@@ -249,32 +252,32 @@ pub(crate) fn set(path: String, data: Bytes, version: Version) -> impl Iterator<
 pub(crate) fn delete(path: String, version: Version) -> impl Iterator<Item = MultiOp> {
     let write = (version == WRAPPED_VERSION).then(|| set(path.clone(), Bytes::new(), version));
     let version = if version == WRAPPED_VERSION { 0 } else { version.code() };
-    write.into_iter().flatten().chain(iter::once(MultiOp::Delete(PathVersion { path, version })))
+    write.into_iter().flatten().chain(iter::once(MultiOp::Delete(PathVersionRequest { path, version })))
 }
 
-pub(crate) fn outcomes(meta: &mut CallMeta, answer: RawResult) -> Result<Vec<MultiOutcome>, Error> {
-    let results = meta.decode::<MultiResponse>(answer)?.results;
+pub(crate) fn outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec<MultiOutcome>, Error> {
+    let results = meta.decode::<MultiResponse>(raw_result)?.results;
     // In a failed multi, every result is an error. The failed operation is the one whose code is neither OK (rolled
     // back) nor RUNTIMEINCONSISTENCY (not attempted).
     let code = |result: &MultiResult| match result {
         MultiResult::Error { err } => ErrorCode::from_i32(*err),
         _ => ErrorCode::Ok,
     };
-    let culprit = results
+    let failure = results
         .iter()
         .map(code)
         .enumerate()
         .find(|(_, code)| !matches!(code, ErrorCode::Ok | ErrorCode::RuntimeInconsistency));
-    let is_visible = |at: usize| !meta.sent.as_ref().is_some_and(|sent| sent.hidden.contains(&at));
-    if let Some((at, culprit)) = culprit {
+    let is_visible = |at: usize| !meta.multi_ops.as_ref().is_some_and(|sent| sent.hidden.contains(&at));
+    if let Some((at, failure)) = failure {
         let Some(index) = (0..=at).filter(|at| is_visible(*at)).count().checked_sub(1) else {
             // A precondition from `multi_while` failed. Preconditions come before all of the caller's operations.
-            return Err(meta.operation_error(at, Cause::Code { code: culprit, write: true }));
+            return Err(meta.operation_error(at, ErrorCause::Code { code: failure, write: true }));
         };
         let mut codes: Vec<_> =
             results.iter().map(code).enumerate().filter(|(at, _)| is_visible(*at)).map(|(_, code)| code).collect();
-        codes[index] = culprit;
-        return Err(meta.operation_error(at, Cause::Multi { index, code: culprit, codes: codes.into() }));
+        codes[index] = failure;
+        return Err(meta.operation_error(at, ErrorCause::Multi { index, code: failure, codes: codes.into() }));
     }
     let mut outcomes = Vec::with_capacity(results.len());
     for (at, result) in results.into_iter().enumerate() {
@@ -286,7 +289,7 @@ pub(crate) fn outcomes(meta: &mut CallMeta, answer: RawResult) -> Result<Vec<Mul
             MultiResult::Deleted => MultiOutcome::Deleted,
             MultiResult::Checked => MultiOutcome::Checked,
             MultiResult::Error { .. } | MultiResult::Data { .. } | MultiResult::Children { .. } => {
-                return Err(meta.error(Cause::Code { code: ErrorCode::RuntimeInconsistency, write: true }));
+                return Err(meta.error(ErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true }));
             }
         };
         if is_visible(at) {
@@ -300,8 +303,8 @@ pub(crate) fn outcomes(meta: &mut CallMeta, answer: RawResult) -> Result<Vec<Mul
     Ok(outcomes)
 }
 
-fn read_outcomes(meta: &mut CallMeta, answer: RawResult) -> Result<Vec<Result<MultiReadOutcome, Error>>, Error> {
-    let results = meta.decode::<MultiResponse>(answer)?.results;
+fn read_outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec<Result<MultiReadOutcome, Error>>, Error> {
+    let results = meta.decode::<MultiResponse>(raw_result)?.results;
     let outcome = |(at, result)| {
         let code = match result {
             MultiResult::Data { data, stat } => {
@@ -311,7 +314,7 @@ fn read_outcomes(meta: &mut CallMeta, answer: RawResult) -> Result<Vec<Result<Mu
             MultiResult::Error { err } => ErrorCode::from_i32(err),
             _ => ErrorCode::RuntimeInconsistency,
         };
-        Err(meta.operation_error(at, Cause::Code { code, write: false }))
+        Err(meta.operation_error(at, ErrorCause::Code { code, write: false }))
     };
     Ok(results.into_iter().enumerate().map(outcome).collect())
 }
@@ -336,8 +339,8 @@ mod tests {
             write: true,
             chroot,
             registration: None,
-            root: None,
-            sent: Some(Box::new(SentOperations { operations: operations.into(), hidden })),
+            chroot_status: None,
+            multi_ops: Some(Box::new(SentOperations { operations: operations.into(), hidden })),
             withdrawn: None,
         }
     }

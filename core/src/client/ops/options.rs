@@ -6,21 +6,21 @@ use bytes::Bytes;
 
 use crate::client::{Client, Error};
 use crate::wire::proto::{CreateRequest, CreateTtlRequest};
-use crate::wire::{Acl, CreateMode, OpCode, Ttl};
+use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, OpCode};
 
 /// The mode, ACL and TTL of a new znode. A [`CreateMode`] converts into this type:
 /// `client.create(path, data, CreateMode::Ephemeral)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateOptions {
     pub(crate) mode: CreateMode,
-    /// `None` means the client's default ACL.
+    /// The ACL of the new znode. `None` means the client's default ACL.
     pub(crate) acl: Option<Vec<Acl>>,
     pub(crate) ttl: Option<Duration>,
 }
 
 impl CreateOptions {
-    /// Creates options with this mode and the client's default ACL ([`ClientBuilder::acl`](super::ClientBuilder::acl)),
-    /// which is open unless configured.
+    /// Creates options with this mode and the client's default ACL
+    /// ([`ClientBuilder::acl`](crate::client::ClientBuilder::acl)), which is open unless configured.
     pub fn new(mode: CreateMode) -> Self {
         CreateOptions { mode, acl: None, ttl: None }
     }
@@ -59,7 +59,7 @@ impl CreateOptions {
             (false, Some(_)) => Err(Error::invalid(format_args!("{:?} znodes have no time to live", self.mode))),
             (true, None) => Err(Error::invalid(format_args!("{:?} needs a time to live", self.mode))),
             (true, Some(ttl)) => match i64::try_from(ttl.as_millis()) {
-                Ok(ms @ 1..=Ttl::MAX_MS) => Ok(Some(ms)),
+                Ok(ms @ 1..=EphemeralOwnerCodec::MAX_TTL_MS) => Ok(Some(ms)),
                 _ => Err(Error::invalid(format_args!("time to live {ttl:?} is out of range (1 ms to about 34 years)"))),
             },
         }

@@ -6,14 +6,15 @@
 use bytes::Bytes;
 
 use crate::client::call::{Call, ReplyDecoder, missing_is_none};
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{NoRecord, WatchKind};
+use crate::client::session::request::{EmptyRecord, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{
     ClientInfo, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly, PathRequest, StatResponse, WhoAmIResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord, PathRequest, StatResponse,
+    WhoAmIResponse,
 };
 use crate::wire::{Acl, OpCode, Stat};
 
@@ -21,11 +22,12 @@ use crate::wire::{Acl, OpCode, Stat};
 /// allocation.
 const MAX_COPIED_BYTES: usize = 16 * 1024;
 
-/// Reads. In addition to the errors listed for each, they fail with NOAUTH without read permission.
+/// Read operations. In addition to the errors listed for each, a read of a znode fails with NOAUTH if the znode's ACL
+/// does not permit it.
 impl Client {
     /// Returns the znode's `Stat`, or `None` if it does not exist.
     pub fn exists(&self, path: &str) -> Call<Option<Stat>> {
-        self.path_read(OpCode::Exists, path, |meta, answer| match missing_is_none(answer) {
+        self.path_read(OpCode::Exists, path, |meta, result| match missing_is_none(result) {
             Ok(None) => Ok(None),
             Ok(Some(record)) => meta.decode::<StatResponse>(Ok(record)).map(|response| Some(response.stat)),
             Err(cause) => Err(meta.error(cause)),
@@ -34,37 +36,37 @@ impl Client {
 
     /// Returns the znode's data and `Stat`. Null data is returned as empty. Fails with NONODE.
     pub fn get_data(&self, path: &str) -> Call<(Bytes, Stat)> {
-        self.path_read(OpCode::GetData, path, |meta, answer| {
-            meta.decode::<GetDataResponse>(answer).map(|response| (into_owned_data(response.data), response.stat))
+        self.path_read(OpCode::GetData, path, |meta, result| {
+            meta.decode::<GetDataResponse>(result).map(|response| (into_owned_data(response.data), response.stat))
         })
     }
 
     /// Returns the names of the znode's children, in no particular order. Fails with NONODE.
     pub fn get_children(&self, path: &str) -> Call<Vec<String>> {
-        self.path_read(OpCode::GetChildren, path, |meta, answer| {
-            meta.decode::<GetChildrenResponse>(answer).map(|response| response.children)
+        self.path_read(OpCode::GetChildren, path, |meta, result| {
+            meta.decode::<GetChildrenResponse>(result).map(|response| response.children)
         })
     }
 
     /// Returns the names of the znode's children, in no particular order, and its `Stat`. Fails with NONODE.
     pub fn get_children_with_stat(&self, path: &str) -> Call<(Vec<String>, Stat)> {
-        self.path_read(OpCode::GetChildren2, path, |meta, answer| {
-            meta.decode::<GetChildren2Response>(answer).map(|response| (response.children, response.stat))
+        self.path_read(OpCode::GetChildren2, path, |meta, result| {
+            meta.decode::<GetChildren2Response>(result).map(|response| (response.children, response.stat))
         })
     }
 
     /// Returns the znode's ACL and `Stat`. Fails with NONODE. Digests are masked unless the client has admin
     /// permission.
     pub fn get_acl(&self, path: &str) -> Call<(Vec<Acl>, Stat)> {
-        self.path_only(OpCode::GetAcl, path, |meta, answer| {
-            meta.decode::<GetAclResponse>(answer).map(|response| (response.acl, response.stat))
+        self.path_only(OpCode::GetAcl, path, |meta, result| {
+            meta.decode::<GetAclResponse>(result).map(|response| (response.acl, response.stat))
         })
     }
 
     /// Returns the number of descendants of `path`. Fails with NONODE. Requires ZooKeeper 3.6 or later.
     pub fn get_all_children_number(&self, path: &str) -> Call<i32> {
-        self.path_only(OpCode::GetAllChildrenNumber, path, |meta, answer| {
-            meta.decode::<GetAllChildrenNumberResponse>(answer).map(|response| response.total)
+        self.path_only(OpCode::GetAllChildrenNumber, path, |meta, result| {
+            meta.decode::<GetAllChildrenNumberResponse>(result).map(|response| response.total)
         })
     }
 
@@ -74,12 +76,12 @@ impl Client {
     /// path. Znodes outside this client's chroot are omitted. Requires ZooKeeper 3.6 or later.
     pub fn get_ephemerals(&self, prefix: &str) -> Call<Vec<String>> {
         if !prefix.starts_with('/') {
-            let error = Cause::Invalid("the prefix must begin with /".into());
+            let error = ErrorCause::Invalid("the prefix must begin with /".into());
             return Call::failed(Error::for_call(error, OpCode::GetEphemerals, prefix));
         }
         let record = GetEphemeralsRequest { prefix: Some(self.chroot.to_server_path(prefix).into_owned()) };
-        self.read(OpCode::GetEphemerals, prefix, record, |meta, answer| {
-            let response = meta.decode::<GetEphemeralsResponse>(answer)?;
+        self.read(OpCode::GetEphemerals, prefix, record, |meta, result| {
+            let response = meta.decode::<GetEphemeralsResponse>(result)?;
             Ok(response
                 .ephemerals
                 .iter()
@@ -91,8 +93,8 @@ impl Client {
 
     /// Returns the identities that the connection is authenticated as. Requires ZooKeeper 3.7 or later.
     pub fn who_am_i(&self) -> Call<Vec<ClientInfo>> {
-        self.read(OpCode::WhoAmI, "", NoRecord, |meta, answer| {
-            meta.decode::<WhoAmIResponse>(answer).map(|response| response.client_info)
+        self.read(OpCode::WhoAmI, "", EmptyRecord, |meta, result| {
+            meta.decode::<WhoAmIResponse>(result).map(|response| response.client_info)
         })
     }
 
@@ -101,7 +103,7 @@ impl Client {
     /// Reads issued after this call see every write that was acknowledged to any client before it. Requests execute in
     /// call order, so the sync does not have to be awaited first. The server ignores `path`.
     pub fn sync(&self, path: &str) -> Call<()> {
-        self.path_only(OpCode::Sync, path, |meta, answer| meta.decode::<PathOnly>(answer).map(|_| ()))
+        self.path_only(OpCode::Sync, path, |meta, result| meta.decode::<PathRecord>(result).map(|_| ()))
     }
 }
 
@@ -109,8 +111,8 @@ impl Client {
 impl Client {
     /// Returns the znode's `Stat`, or `None`, and a watch for its next creation, data change or deletion.
     pub fn exists_and_watch(&self, path: &str) -> Call<(Option<Stat>, OneshotWatch)> {
-        self.read_with_watch(OpCode::Exists, WatchKind::Exist, path, |meta, answer| {
-            let stat = match missing_is_none(answer) {
+        self.read_with_watch(OpCode::Exists, WatchKind::Exist, path, |meta, result| {
+            let stat = match missing_is_none(result) {
                 Ok(None) => None,
                 Ok(Some(record)) => Some(meta.decode::<StatResponse>(Ok(record))?.stat),
                 Err(cause) => return Err(meta.error(cause)),
@@ -122,8 +124,8 @@ impl Client {
     /// Returns the znode's data and `Stat`, and a watch for its next data change or deletion. Fails with NONODE, in
     /// which case no watch is set.
     pub fn get_data_and_watch(&self, path: &str) -> Call<(Bytes, Stat, OneshotWatch)> {
-        self.read_with_watch(OpCode::GetData, WatchKind::Data, path, |meta, answer| {
-            let response = meta.decode::<GetDataResponse>(answer)?;
+        self.read_with_watch(OpCode::GetData, WatchKind::Data, path, |meta, result| {
+            let response = meta.decode::<GetDataResponse>(result)?;
             Ok((into_owned_data(response.data), response.stat, OneshotWatch::new(meta.take_registration()?)))
         })
     }
@@ -131,8 +133,8 @@ impl Client {
     /// Returns the names of the znode's children, its `Stat`, and a watch that fires when a child is created or deleted
     /// or the znode itself is deleted. Fails with NONODE, in which case no watch is set.
     pub fn get_children_and_watch(&self, path: &str) -> Call<(Vec<String>, Stat, OneshotWatch)> {
-        self.read_with_watch(OpCode::GetChildren2, WatchKind::Child, path, |meta, answer| {
-            let response = meta.decode::<GetChildren2Response>(answer)?;
+        self.read_with_watch(OpCode::GetChildren2, WatchKind::Child, path, |meta, result| {
+            let response = meta.decode::<GetChildren2Response>(result)?;
             Ok((response.children, response.stat, OneshotWatch::new(meta.take_registration()?)))
         })
     }
@@ -141,21 +143,21 @@ impl Client {
 impl Client {
     fn path_read<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         match self.server_path(op, path) {
-            Ok(wire) => self.read(op, path, PathRequest { path: wire, watch: false }, decode_reply),
+            Ok(server_path) => self.read(op, path, PathRequest { path: server_path, watch: false }, decode_reply),
             Err(failed) => failed,
         }
     }
 
     fn path_only<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         match self.server_path(op, path) {
-            Ok(wire) => self.read(op, path, PathOnly { path: wire }, decode_reply),
+            Ok(server_path) => self.read(op, path, PathRecord { path: server_path }, decode_reply),
             Err(failed) => failed,
         }
     }
 
     fn read_with_watch<T>(&self, op: OpCode, kind: WatchKind, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         let record = match self.server_path(op, path) {
-            Ok(wire) => PathRequest { path: wire, watch: true },
+            Ok(server_path) => PathRequest { path: server_path, watch: true },
             Err(failed) => return failed,
         };
         self.submit_with_watch(op, kind, path, record, decode_reply)

@@ -9,10 +9,10 @@ use crate::wire::{Stat, path};
 /// Number of znodes to prefetch. Enough to hide network latency without delaying the session's other calls.
 const PREFETCH_COUNT: usize = 64;
 
-/// A znode visited by a [`Walk`].
+/// A znode visited by a [`TreeWalk`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Visited {
+pub struct VisitedNode {
     /// The znode's path.
     pub path: String,
     /// Depth below the root of the walk, which has depth 0.
@@ -25,8 +25,8 @@ pub struct Visited {
 
 /// A depth-first traversal of a subtree: parents before their children, and children in name order.
 ///
-/// It implements `Stream`, and [`Walk::next`] works without importing a trait. It prefetches the children of up to 64
-/// znodes, and stores only the unvisited siblings along the current path.
+/// It implements `Stream`, and [`TreeWalk::next`] works without importing a trait. It prefetches the children of up to
+/// 64 znodes, and stores only the unvisited siblings along the current path.
 ///
 /// A walk is not a snapshot. A znode deleted before the walk reaches it is skipped. A znode created during the walk is
 /// visited if its parent has not been listed yet.
@@ -36,7 +36,7 @@ pub struct Visited {
 /// descendants. A walk can be dropped at any time.
 #[derive(Debug)]
 #[must_use = "nothing is sent before the first `next`"]
-pub struct Walk {
+pub struct TreeWalk {
     client: Client,
     /// Znodes left to visit, with the next one on top.
     stack: Vec<UnvisitedNode>,
@@ -52,13 +52,13 @@ struct UnvisitedNode {
 
 impl Client {
     /// Returns a traversal of the znode at `path`, which must exist, and all its descendants.
-    pub fn walk(&self, path: &str) -> Walk {
+    pub fn walk(&self, path: &str) -> TreeWalk {
         let root = UnvisitedNode { path: path.to_owned(), depth: 0, children: None };
-        Walk { client: self.clone(), stack: vec![root], max_depth: usize::MAX }
+        TreeWalk { client: self.clone(), stack: vec![root], max_depth: usize::MAX }
     }
 }
 
-impl Walk {
+impl TreeWalk {
     /// Limits the walk to `max_depth` levels below the root. With 0, only the root is visited.
     pub fn max_depth(mut self, max_depth: usize) -> Self {
         self.max_depth = max_depth;
@@ -72,25 +72,25 @@ impl Walk {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn next(&mut self) -> Option<Result<Visited, Error>> {
+    pub async fn next(&mut self) -> Option<Result<VisitedNode, Error>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Visited, Error>>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<VisitedNode, Error>>> {
         loop {
             self.prefetch();
             let Some(UnvisitedNode { children: Some(call), .. }) = self.stack.last_mut() else {
                 return Poll::Ready(None);
             };
-            let answer = std::task::ready!(Pin::new(call).poll(context));
+            let result = std::task::ready!(Pin::new(call).poll(context));
             let Some(UnvisitedNode { path, depth, .. }) = self.stack.pop() else { return Poll::Ready(None) };
-            return Poll::Ready(Some(match answer {
+            return Poll::Ready(Some(match result {
                 Ok((children, stat)) => {
                     let is_last = self.stack.last().is_none_or(|next| next.depth < depth);
                     if depth < self.max_depth {
                         self.push(&path, depth + 1, children);
                     }
-                    Ok(Visited { path, depth, is_last, stat })
+                    Ok(VisitedNode { path, depth, is_last, stat })
                 }
                 Err(error) if error.is_no_node() && depth > 0 => continue,
                 Err(error) => {
@@ -117,8 +117,8 @@ impl Walk {
     }
 }
 
-impl futures_core::Stream for Walk {
-    type Item = Result<Visited, Error>;
+impl futures_core::Stream for TreeWalk {
+    type Item = Result<VisitedNode, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.poll(context)

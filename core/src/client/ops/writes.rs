@@ -5,13 +5,13 @@ use bytes::Bytes;
 use super::multi::{WRAPPED_VERSION, delete, outcomes, set};
 use super::options::CreateRecord;
 use crate::client::call::{Call, CallMeta};
-use crate::client::created::Created;
-use crate::client::error::Cause;
+use crate::client::created::CreatedNode;
+use crate::client::error::ErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{RawResult, SpecialRequest, WatchKind};
+use crate::client::session::request::{RawResult, SpecialRequestKind, WatchKind};
 use crate::client::{Client, CreateOptions, Error, MultiOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
-    AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersion, SetAclRequest, SetDataRequest,
+    AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
     StatResponse,
 };
 use crate::wire::{Acl, AddWatchMode, ErrorCode, OpCode, Secret, Stat};
@@ -23,10 +23,10 @@ impl Client {
     ///
     /// The path of a sequential znode may end with `/`, in which case its name is just the sequence number. Requires
     /// ZooKeeper 3.5 or later.
-    pub fn create(&self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Call<Created> {
-        fn decode_created(meta: &mut CallMeta, answer: RawResult) -> Result<Created, Error> {
-            let Create2Response { path, stat } = meta.decode(answer)?;
-            Ok(Created { path: meta.chroot.to_client_path(path), stat })
+    pub fn create(&self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Call<CreatedNode> {
+        fn decode_created(meta: &mut CallMeta, result: RawResult) -> Result<CreatedNode, Error> {
+            let Create2Response { path, stat } = meta.decode(result)?;
+            Ok(CreatedNode { path: meta.chroot.to_client_path(path), stat })
         }
         match self.create_record(path, data.into(), options.into()) {
             Ok((op, CreateRecord::Plain(record))) => self.write(op, path, record, decode_created),
@@ -38,15 +38,15 @@ impl Client {
     /// Deletes a znode. Fails with NONODE, BADVERSION or NOTEMPTY.
     pub fn delete(&self, path: &str, version: impl Into<Version>) -> Call<()> {
         match self.server_path(OpCode::Delete, path) {
-            Ok(wire) => match version.into() {
+            Ok(server_path) => match version.into() {
                 WRAPPED_VERSION => {
-                    let ops = delete(wire, WRAPPED_VERSION).collect();
-                    self.write(OpCode::Multi, path, MultiRequest { ops }, |meta, answer| {
-                        decode_single_write(meta, answer).map(drop)
+                    let ops = delete(server_path, WRAPPED_VERSION).collect();
+                    self.write(OpCode::Multi, path, MultiRequest { ops }, |meta, result| {
+                        decode_single_write(meta, result).map(drop)
                     })
                 }
                 version => {
-                    let record = PathVersion { path: wire, version: version.code() };
+                    let record = PathVersionRequest { path: server_path, version: version.code() };
                     self.write(OpCode::Delete, path, record, decode_empty)
                 }
             },
@@ -57,13 +57,13 @@ impl Client {
     /// Sets a znode's data and returns its new `Stat`. Fails with NONODE or BADVERSION.
     pub fn set_data(&self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Call<Stat> {
         match self.server_path(OpCode::SetData, path) {
-            Ok(wire) => match version.into() {
+            Ok(server_path) => match version.into() {
                 WRAPPED_VERSION => {
-                    let ops = set(wire, data.into(), WRAPPED_VERSION).collect();
+                    let ops = set(server_path, data.into(), WRAPPED_VERSION).collect();
                     self.write(OpCode::Multi, path, MultiRequest { ops }, decode_single_write)
                 }
                 version => {
-                    let record = SetDataRequest { path: wire, data: Some(data.into()), version: version.code() };
+                    let record = SetDataRequest { path: server_path, data: Some(data.into()), version: version.code() };
                     self.write(OpCode::SetData, path, record, stat)
                 }
             },
@@ -75,8 +75,8 @@ impl Client {
     /// BADVERSION or INVALIDACL.
     pub fn set_acl(&self, path: &str, acl: Vec<Acl>, version: impl Into<Version>) -> Call<Stat> {
         match self.server_path(OpCode::SetAcl, path) {
-            Ok(wire) => {
-                let record = SetAclRequest { path: wire, acl, version: version.into().code() };
+            Ok(server_path) => {
+                let record = SetAclRequest { path: server_path, acl, version: version.into().code() };
                 self.write(OpCode::SetAcl, path, record, stat)
             }
             Err(failed) => failed,
@@ -88,12 +88,12 @@ impl Client {
     /// Adds credentials to the session, such as `user:password` for the `digest` scheme.
     ///
     /// The credentials are resent after every reconnect, so this call waits through a connection loss instead of
-    /// failing. If the server rejects them, the client ends in [`State::AuthFailed`](super::State::AuthFailed).
+    /// failing. If the server rejects them, the client ends in [`State::AuthFailed`](crate::client::State::AuthFailed).
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();
         self.inner.settings.add_auth(scheme, &credentials);
         let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials) };
-        let special = Some(SpecialRequest::Auth);
+        let special = Some(SpecialRequestKind::Auth);
         self.submit(
             OutgoingRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },
             decode_empty,
@@ -107,37 +107,37 @@ impl Client {
     /// a one-shot watch on the same path replace each other.
     pub fn watch(&self, path: &str, mode: AddWatchMode) -> Call<PersistentWatch> {
         let record = match self.server_path(OpCode::AddWatch, path) {
-            Ok(wire) => AddWatchRequest { path: wire, mode: mode.code() },
+            Ok(server_path) => AddWatchRequest { path: server_path, mode: mode.code() },
             Err(failed) => return failed,
         };
         let kind = match mode {
             AddWatchMode::Persistent => WatchKind::Persistent,
             AddWatchMode::PersistentRecursive => WatchKind::PersistentRecursive,
         };
-        self.submit_with_watch(OpCode::AddWatch, kind, path, record, |meta, answer| {
-            answer.map_err(|cause| meta.error(cause))?;
+        self.submit_with_watch(OpCode::AddWatch, kind, path, record, |meta, result| {
+            result.map_err(|cause| meta.error(cause))?;
             Ok(PersistentWatch::new(meta.take_registration()?))
         })
     }
 }
 
-fn decode_empty(meta: &mut CallMeta, answer: RawResult) -> Result<(), Error> {
-    answer.map(|_| ()).map_err(|cause| meta.error(cause))
+fn decode_empty(meta: &mut CallMeta, result: RawResult) -> Result<(), Error> {
+    result.map(|_| ()).map_err(|cause| meta.error(cause))
 }
 
 /// Decodes the reply to a single write that was sent as a multi. Returns the `Stat` from its first operation.
-fn decode_single_write(meta: &mut CallMeta, answer: RawResult) -> Result<Stat, Error> {
-    let first = outcomes(meta, answer).map_err(|error| match error.code() {
+fn decode_single_write(meta: &mut CallMeta, result: RawResult) -> Result<Stat, Error> {
+    let first = outcomes(meta, result).map_err(|error| match error.code() {
         // The caller made a single write, so hide the multi in the error.
-        Some(code) if error.multi_failure().is_some() => meta.error(Cause::Code { code, write: true }),
+        Some(code) if error.multi_failure().is_some() => meta.error(ErrorCause::Code { code, write: true }),
         _ => error,
     })?;
     match first.into_iter().next() {
         Some(MultiOutcome::Set { stat }) => Ok(stat),
-        _ => Err(meta.error(Cause::Code { code: ErrorCode::RuntimeInconsistency, write: true })),
+        _ => Err(meta.error(ErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true })),
     }
 }
 
-fn stat(meta: &mut CallMeta, answer: RawResult) -> Result<Stat, Error> {
-    meta.decode::<StatResponse>(answer).map(|response| response.stat)
+fn stat(meta: &mut CallMeta, result: RawResult) -> Result<Stat, Error> {
+    meta.decode::<StatResponse>(result).map(|response| response.stat)
 }

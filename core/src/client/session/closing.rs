@@ -9,10 +9,10 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::request::{NoRecord, Request, Responder, SessionTime, SpecialRequest, Watcher};
-use super::{ConnectionState, Session};
+use super::request::{CallResponder, EmptyRecord, QueuedRequest, SessionTime, SpecialRequestKind, WatchSink};
+use super::{ClientSession, ConnectionState};
 use crate::client::State;
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::error::unavailable::format_failures;
 use crate::client::event::EventKind;
 use crate::wire::OpCode;
@@ -32,7 +32,7 @@ impl<T> ClosingState<T> {
     }
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     pub(super) fn close(&mut self, now: SessionTime, responder: Option<T>) {
         if self.state.is_final() {
             return self.complete(responder, Ok(Bytes::new()));
@@ -77,7 +77,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     pub(super) fn detach(&mut self, responder: Option<T>) {
         let end = if self.closing.is_some() { State::Closed } else { self.state };
         if end.is_final() {
-            return self.complete(responder, Err(Cause::from_final_state(end)));
+            return self.complete(responder, Err(ErrorCause::from_final_state(end)));
         }
         self.finish(State::Closed, true);
         self.complete(responder, Ok(Bytes::new()));
@@ -104,11 +104,11 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its
     /// connection.
     pub(super) fn needs_close_request(&self) -> bool {
-        self.id != 0 && self.global
+        self.id != 0 && self.is_global
     }
 
-    /// Enters a final state and disconnects. Pending `close` calls succeed only if `confirmed`, which means that the
-    /// ensemble is not left with a session to expire.
+    /// Enters a final state and disconnects. Pending `close` calls succeed if `confirmed`, which means that the
+    /// ensemble is not left with a session to expire. Otherwise they fail with connection loss.
     pub(super) fn finish(&mut self, state: State, confirmed: bool) {
         self.set_state(state);
         self.connection_state = ConnectionState::Ended;
@@ -122,9 +122,9 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         self.set_state(state);
         self.control.clear();
         let no_server = format_failures(&self.hosts.failures());
-        let why = Some(no_server).filter(|why| !why.is_empty()).map(Into::into);
+        let reason = Some(no_server).filter(|reason| !reason.is_empty()).map(Into::into);
         let responders = self.closing.take().map(|closing| closing.responders).unwrap_or_default();
-        let cause = Cause::from_final_state(state);
+        let cause = ErrorCause::from_final_state(state);
         self.fail_outstanding(&cause);
         for request in self.pending.drain_queued() {
             self.complete(request.responder, Err(cause.clone()));
@@ -138,13 +138,13 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             self.notify(watcher, kind, &path);
         }
         for responder in responders {
-            let lost = Cause::ConnectionLoss { may_have_applied: false, reason: why.clone() };
+            let lost = ErrorCause::ConnectionLoss { may_have_applied: false, reason: reason.clone() };
             self.complete(Some(responder), if confirmed { Ok(Bytes::new()) } else { Err(lost) });
         }
     }
 }
 
 /// Returns a `closeSession` request.
-pub(super) fn close_request<T, W>() -> Request<T, W> {
-    Request::new(OpCode::CloseSession, false, Some(SpecialRequest::Close), &NoRecord)
+pub(super) fn close_request<T, W>() -> QueuedRequest<T, W> {
+    QueuedRequest::new(OpCode::CloseSession, false, Some(SpecialRequestKind::Close), &EmptyRecord)
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::closing::close_request;
-use super::outage::Outage;
-use super::request::{Responder, SessionTime, SpecialRequest, Watcher};
+use super::outage::OutageState;
+use super::request::{CallResponder, SessionTime, SpecialRequestKind, WatchSink};
 use super::server_switch::ReadWriteSearch;
 use super::watch_table::WatchOutcome;
 use super::{
-    ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingControlRequests, Session, SessionOutput, backoff, rewatch,
+    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingControlRequests, SessionOutput, backoff, rewatch,
 };
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
 use crate::client::net::login::SaslExchange;
 use crate::client::{ConnectFailure, State};
@@ -33,10 +33,11 @@ const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout doubles each time all hosts have timed out. Otherwise the client could never connect to an overloaded
 /// ensemble.
 const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Initial total of the handshake timeouts that a reconnecting session spends on a minority of hung hosts.
+/// Total time that a reconnecting session may initially lose to hung hosts. It is divided by the size of the largest
+/// minority of the hosts to give the handshake timeout per host.
 const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Handles the first connection attempt to succeed by sending the connect request. The SASL exchange, if any, runs
     /// after the handshake.
     pub(in crate::client) fn on_connected(
@@ -54,8 +55,8 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
             timeout_ms: i32::try_from(self.requested_timeout.as_millis()).unwrap_or(i32::MAX),
-            session_id: if self.global { self.id } else { 0 },
-            password: Some(Bytes::copy_from_slice(if self.global { &self.password } else { &[0; PASSWORD_LENGTH] })),
+            session_id: if self.is_global { self.id } else { 0 },
+            password: Some(Bytes::copy_from_slice(if self.is_global { &self.password } else { &[0; PASSWORD_LENGTH] })),
             read_only: Some(self.read_only),
         };
         self.control.extend_from_slice(&frame::encode(&request));
@@ -63,24 +64,24 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     }
 
     /// Handles a failed connection attempt to `host`.
-    pub(in crate::client) fn on_connect_failed(&mut self, now: SessionTime, host: &HostPort, why: &io::Error) {
-        self.record_host_failure(host, ConnectFailure::from_connect_error(why));
+    pub(in crate::client) fn on_connect_failed(&mut self, now: SessionTime, host: &HostPort, error: &io::Error) {
+        self.record_host_failure(host, ConnectFailure::from_connect_error(error));
         // Only the latest attempt triggers the next one. The session has already moved on from earlier hosts.
         if matches!(self.connection_state, ConnectionState::Connecting { .. }) && self.host.as_ref() == Some(host) {
-            self.handle_connection_loss(now, &why.to_string(), false);
+            self.handle_connection_loss(now, &error.to_string(), false);
         }
     }
 
     /// Handles the loss of the open connection.
-    pub(in crate::client) fn on_disconnected(&mut self, now: SessionTime, why: &io::Error) {
+    pub(in crate::client) fn on_disconnected(&mut self, now: SessionTime, error: &io::Error) {
         match self.connection_state {
             ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. } | ConnectionState::Ended => return,
             ConnectionState::Handshake { .. } | ConnectionState::Login { .. } => {
-                self.record_failure(ConnectFailure::from_handshake_error(why));
+                self.record_failure(ConnectFailure::from_handshake_error(error));
             }
             ConnectionState::Up { .. } => {}
         }
-        self.handle_connection_loss(now, &why.to_string(), false);
+        self.handle_connection_loss(now, &error.to_string(), false);
     }
 
     /// Records a connection failure for the current host.
@@ -102,12 +103,12 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     }
 
     /// Closes the connection and schedules the next attempt.
-    pub(super) fn drop_connection(&mut self, now: SessionTime, why: &str) {
-        self.handle_connection_loss(now, why, true);
+    pub(super) fn drop_connection(&mut self, now: SessionTime, reason: &str) {
+        self.handle_connection_loss(now, reason, true);
     }
 
-    fn handle_connection_loss(&mut self, now: SessionTime, why: &str, disconnect: bool) {
-        tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, why, "connection lost");
+    fn handle_connection_loss(&mut self, now: SessionTime, reason: &str, disconnect: bool) {
+        tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, reason, "connection lost");
         if disconnect {
             self.outputs.push_back(SessionOutput::Disconnect);
         }
@@ -124,11 +125,11 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             self.attempts = 0;
         }
         if let ConnectionState::Up { last_received, .. } = self.connection_state {
-            self.outage = Some(Outage::since(last_received, self.timeout));
+            self.outage = Some(OutageState::since(last_received, self.timeout));
         }
         // Leave `Up` first, so that the calls below queue no requests for the lost connection.
         self.connection_state = ConnectionState::Waiting { until: now };
-        self.fail_outstanding(&Cause::ConnectionLoss { may_have_applied: false, reason: Some(why.into()) });
+        self.fail_outstanding(&ErrorCause::ConnectionLoss { may_have_applied: false, reason: Some(reason.into()) });
         self.watches.disarm();
         if self.closing.is_some() && !self.needs_close_request() {
             return self.finish(State::Closed, false);
@@ -166,9 +167,10 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         if hosts == 1 {
             return self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
         }
-        // Only a third of the session timeout remains after a read timeout, so one host must not get more than that.
+        // After a read timeout, a third of the session timeout remains, so one handshake must not take longer than
+        // that.
         let max = (self.timeout / hosts.max(3)).clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
-        let is_known = self.id != 0 && self.global;
+        let is_known = self.id != 0 && self.is_global;
         let first = if is_known {
             RECONNECT_HANDSHAKE_BUDGET / (hosts.saturating_sub(1) / 2).max(1)
         } else {
@@ -180,7 +182,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     /// Handles the server's response to the connect request.
     pub(super) fn on_connect_response(&mut self, now: SessionTime, sent_at: SessionTime, response: &ConnectResponse) {
         // A different session ID in the response means that the requested session is gone.
-        let is_different_session = self.global && response.session_id != self.id;
+        let is_different_session = self.is_global && response.session_id != self.id;
         if response.timeout_ms <= 0 || is_different_session {
             if self.closing.is_some() {
                 // The session has already expired, so the close is complete.
@@ -192,7 +194,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         self.id = response.session_id;
         self.password =
             response.password.as_deref().and_then(|password| password.try_into().ok()).unwrap_or([0; PASSWORD_LENGTH]);
-        self.global |= !read_only;
+        self.is_global |= !read_only;
         let timeout = Duration::from_millis(response.timeout_ms.unsigned_abs().into());
         if timeout != self.timeout {
             self.timeout = timeout;
@@ -224,7 +226,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     /// Returns whether replies from the current server prove that the session is alive. A read-only server does not
     /// learn that the quorum has expired a session.
     pub(super) fn can_extend_validity(&self) -> bool {
-        !self.global || self.state != State::ConnectedReadOnly
+        !self.is_global || self.state != State::ConnectedReadOnly
     }
 
     /// Resends credentials and then watches on a new connection. Credentials go first, because watches may need them.
@@ -252,9 +254,9 @@ impl<T: Responder, W: Watcher> Session<T, W> {
 
     /// Fails all outstanding requests. Reads fail with the given cause. Writes always fail with connection loss,
     /// because their outcome is unknown.
-    pub(super) fn fail_outstanding(&mut self, read_cause: &Cause) {
-        let why = match read_cause {
-            Cause::ConnectionLoss { reason: why, .. } => why.clone(),
+    pub(super) fn fail_outstanding(&mut self, read_cause: &ErrorCause) {
+        let reason = match read_cause {
+            ErrorCause::ConnectionLoss { reason, .. } => reason.clone(),
             _ => None,
         };
         for lost in self.pending.take_outstanding() {
@@ -262,10 +264,10 @@ impl<T: Responder, W: Watcher> Session<T, W> {
                 // The session is disconnected, so there is no server watch to remove.
                 self.watches.resolve_pending(watch, WatchOutcome::NotSet);
             }
-            if lost.special == Some(SpecialRequest::Close) && !self.is_ended() {
+            if lost.special == Some(SpecialRequestKind::Close) && !self.is_ended() {
                 self.pending.enqueue(close_request());
             }
-            let unknown = || Cause::ConnectionLoss { may_have_applied: true, reason: why.clone() };
+            let unknown = || ErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };
             let cause = if lost.write { unknown() } else { read_cause.clone() };
             self.complete(lost.responder, Err(cause));
         }

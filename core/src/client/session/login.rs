@@ -1,15 +1,15 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
-use super::request::{Responder, SessionTime, Watcher, encode_frame};
-use super::{ConnectionState, Session};
+use super::request::{CallResponder, SessionTime, WatchSink, encode_frame};
+use super::{ClientSession, ConnectionState};
 use crate::client::State;
 use crate::client::net::login::SaslExchange;
-use crate::wire::jute::{Decode, DecodeError, Reader};
+use crate::wire::jute::{Decode, DecodeError, JuteReader};
 use crate::wire::proto::{ReplyHeader, SaslToken};
 use crate::wire::{ErrorCode, OpCode};
 
 /// State of the SASL authentication that follows a completed handshake.
-pub(super) struct LoginState {
+pub(super) struct SaslLoginState {
     exchange: Box<dyn SaslExchange>,
     /// The xid of the last token sent.
     xid: i32,
@@ -18,27 +18,35 @@ pub(super) struct LoginState {
     read_only: bool,
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
     pub(super) fn log_in(&mut self, now: SessionTime, connect_sent_at: SessionTime, read_only: bool) {
         let Some(exchange) = self.sasl_exchange.take() else {
             return self.on_established(now, connect_sent_at, read_only);
         };
-        self.login_state = Some(LoginState { exchange, xid: 0, connect_sent_at, read_only });
+        self.login_state = Some(SaslLoginState { exchange, xid: 0, connect_sent_at, read_only });
         self.connection_state = ConnectionState::Login { deadline: now + self.handshake_timeout() };
         self.advance_login(now, &[]);
     }
 
     /// Handles the server's reply to a SASL token.
-    pub(super) fn on_token(&mut self, now: SessionTime, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    pub(super) fn on_token(&mut self, now: SessionTime, reader: &mut JuteReader<'_>) -> Result<(), DecodeError> {
         match ErrorCode::from_i32(ReplyHeader::decode(reader)?.err) {
             ErrorCode::Ok => match SaslToken::decode(reader)?.token {
                 Some(token) => self.advance_login(now, &token),
-                None if self.login_state.as_ref().is_some_and(|login| login.exchange.accepts_null_token()) => self.advance_login(now, &[]),
-None => self.fail_login("the server has no SASL configuration or rejected the login: check java.security.auth.login.config on the server"),
+                None if self.login_state.as_ref().is_some_and(|login| login.exchange.accepts_null_token()) => {
+                    self.advance_login(now, &[]);
+                }
+                None => self.fail_login(
+                    "the server has no SASL configuration or rejected the login: check \
+                     java.security.auth.login.config on the server",
+                ),
             },
             code @ (ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) => {
-                self.fail_login(&format!("the server rejected the login ({code}): the credentials must match the section Server of the JAAS file on the server"));
+                self.fail_login(&format!(
+                    "the server rejected the login ({code}): the credentials must match \
+                     the section Server of the JAAS file on the server"
+                ));
             }
             code => self.drop_connection(now, &format!("unexpected reply to a SASL token: {code}")),
         }
@@ -59,14 +67,14 @@ None => self.fail_login("the server has no SASL configuration or rejected the lo
                 self.login_state = None;
                 self.on_established(now, sent_at, read_only);
             }
-            Err(why) => self.fail_login(&why),
+            Err(reason) => self.fail_login(&reason),
         }
     }
 
-    fn fail_login(&mut self, why: &str) {
+    fn fail_login(&mut self, reason: &str) {
         tracing::error!(
             session = format_args!("0x{:x}", self.id),
-            why,
+            reason,
             "SASL authentication failed; closing the client"
         );
         self.finish(State::AuthFailed, false);

@@ -2,9 +2,10 @@
 //!
 //! The driver feeds it events and executes its outputs:
 //!
-//! 1. After construction and after every input, execute the outputs of [`Session::poll_output`] in order.
-//! 2. While connected, call [`Session::transmit`] for more bytes once the previous bytes are written.
-//! 3. Call [`Session::handle_timeout`] at the time given by [`Session::poll_timeout`]. Calling it earlier is harmless.
+//! 1. After construction and after every input, execute the outputs of [`ClientSession::poll_output`] in order.
+//! 2. While connected, call [`ClientSession::transmit`] for more bytes once the previous bytes are written.
+//! 3. Call [`ClientSession::handle_timeout`] at the time given by [`ClientSession::poll_timeout`]. Calling it earlier
+//!    is harmless.
 //!
 //! ```text
 //!            Connect              on_connected()           session granted
@@ -39,10 +40,10 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bytes::{Bytes, BytesMut};
-use outage::Outage;
+use outage::OutageState;
 use server_switch::ReadWriteSearch;
 
-use super::error::Cause;
+use super::error::ErrorCause;
 use super::event::{EventKind, WatchedEvent};
 use super::net::hosts::HostList;
 use super::net::login::SaslExchange;
@@ -50,13 +51,13 @@ use super::{ConnectFailure, HostFailure, SessionCredentials, State};
 use crate::wire::proto::{AuthPacket, PASSWORD_LENGTH, WatchesRequest, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::ClosingState;
-use login::LoginState;
-use pending::PendingRequests;
+use login::SaslLoginState;
+use pending::ClientRequestQueue;
 use request::{
-    NoRecord, RawResult, Request, Responder, SessionCommand, SessionTime, SpecialRequest, WatchRequest, Watcher,
-    append_frame, encode_frame,
+    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionTime, SpecialRequestKind,
+    WatchRequest, WatchSink, append_frame, encode_frame,
 };
-use watch_table::{WatchOutcome, WatchRemoval, WatchTable};
+use watch_table::{ClientWatchTable, WatchOutcome, WatchRemoval};
 
 /// Target size of one write to the socket. A batch of this size takes one system call. The size is limited because
 /// requests in a batch can no longer be cancelled.
@@ -84,14 +85,15 @@ pub(super) struct SessionConfig {
 /// An action that the driver must perform.
 #[derive(Debug)]
 pub(super) enum SessionOutput<T, W> {
-    /// Connect to this host, in parallel with any attempts in progress. Call [`Session::on_connected`] for the first
-    /// attempt that succeeds and cancel the others. Call [`Session::on_connect_failed`] for each that fails.
+    /// Connect to this host, in parallel with any attempts in progress. Call [`ClientSession::on_connected`] for the
+    /// first attempt that succeeds and cancel the others. Call [`ClientSession::on_connect_failed`] for each that
+    /// fails.
     Connect(HostPort),
     /// Close the connection, cancel all connection attempts and discard unwritten bytes.
     Disconnect,
-    /// Send `isro` to this host, replacing any probe in progress, then call [`Session::on_writable_probe`].
+    /// Send `isro` to this host, replacing any probe in progress, then call [`ClientSession::on_writable_probe`].
     ProbeWritable(HostPort),
-    /// Send `srvr` to this host to find out why it closed the connection, then call [`Session::on_state_probe`].
+    /// Send `srvr` to this host to find out why it closed the connection, then call [`ClientSession::on_state_probe`].
     ProbeState(HostPort),
     /// Publish the last connection failure of each host.
     Failures(Vec<HostFailure>),
@@ -152,7 +154,7 @@ impl SessionSnapshot {
 
 /// The session state machine. `T` receives call results and `W` receives watch events. Not `Debug`, because it holds
 /// the session password.
-pub(super) struct Session<T, W> {
+pub(super) struct ClientSession<T, W> {
     hosts: HostList,
     /// The current host, or the one tried most recently.
     host: Option<HostPort>,
@@ -166,31 +168,33 @@ pub(super) struct Session<T, W> {
     id: i64,
     password: [u8; PASSWORD_LENGTH],
     /// Whether the whole ensemble knows the session. False for a session created on a read-only server.
-    global: bool,
+    is_global: bool,
     /// The negotiated timeout, or the requested one until the first handshake.
     timeout: Duration,
     requested_timeout: Duration,
     last_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
     valid_until: Option<SessionTime>,
-    /// Number of connection attempts in the current round. Reset when a server answers a request.
+    /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers a
+    /// request, and when the client switches servers on purpose.
     attempts: usize,
     /// When the current round of attempts began.
     round_began: SessionTime,
     /// Number of handshake timeouts since a server last answered a request.
     handshake_timeouts: u32,
     /// The current outage. `None` while connected or closing.
-    outage: Option<Outage>,
+    outage: Option<OutageState>,
     /// Whether the session ended before its timeout could have elapsed.
     expired_early: bool,
     backoff: ExponentialBackoff,
-    pending: PendingRequests<T, W>,
-    watches: WatchTable<W>,
+    pending: ClientRequestQueue<T, W>,
+    watches: ClientWatchTable<W>,
     auths: Vec<AuthEntry<T>>,
     /// The SASL exchange to run once the handshake completes.
     sasl_exchange: Option<Box<dyn SaslExchange>>,
-    login_state: Option<LoginState>,
-    /// Bytes to send ahead of any queued request: handshake, credentials, watches and pings.
+    login_state: Option<SaslLoginState>,
+    /// Bytes to send ahead of any queued request: the connect request, SASL tokens, credentials, `setWatches` requests
+    /// and pings.
     control: BytesMut,
     /// Send times of the control requests that await a reply.
     pending_control: PendingControlRequests,
@@ -229,11 +233,11 @@ struct AuthEntry<T> {
 struct PendingControlRequests {
     pings: VecDeque<SessionTime>,
     rewatches: VecDeque<SessionTime>,
-    /// Send time and index into `Session::auths` of each auth request.
+    /// Send time and index into `ClientSession::auths` of each auth request.
     auths: VecDeque<(SessionTime, usize)>,
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Creates a session and starts connecting to the first host.
     pub(super) fn new(config: SessionConfig, now: SessionTime) -> Self {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed } = config;
@@ -241,7 +245,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
             AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responder: None }
         });
-        let mut session = Session {
+        let mut session = ClientSession {
             hosts,
             host: None,
             preferred: None,
@@ -251,7 +255,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             connection_state: ConnectionState::Waiting { until: now },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
-            global: resume.is_some(),
+            is_global: resume.is_some(),
             timeout: session_timeout,
             requested_timeout: session_timeout,
             last_zxid: resume.map_or(Zxid::ZERO, |resume| resume.last_zxid),
@@ -259,11 +263,11 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             attempts: 0,
             round_began: now,
             handshake_timeouts: 0,
-            outage: Some(Outage::since(now, session_timeout)),
+            outage: Some(OutageState::since(now, session_timeout)),
             expired_early: false,
             backoff: backoff(seed, session_timeout),
-            pending: PendingRequests::new(),
-            watches: WatchTable::new(),
+            pending: ClientRequestQueue::new(),
+            watches: ClientWatchTable::new(),
             auths: auths.collect(),
             sasl_exchange: None,
             login_state: None,
@@ -298,7 +302,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         self.outputs.pop_front()
     }
 
-    /// Returns whether [`Session::transmit`] has bytes to write.
+    /// Returns whether [`ClientSession::transmit`] has bytes to write.
     pub(super) fn wants_to_transmit(&self) -> bool {
         !self.control.is_empty() || (self.is_up() && self.switch_deadline.is_none() && self.pending.queued() > 0)
     }
@@ -312,7 +316,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
-                if request.special == Some(SpecialRequest::Auth) {
+                if request.special == Some(SpecialRequestKind::Auth) {
                     request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
                     append_frame(out, &request.frame, xid::AUTH);
                     self.pending_control.auths.push_back((now, self.auths.len()));
@@ -330,7 +334,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         }
     }
 
-    /// Returns when to call [`Session::handle_timeout`] next, or `None` once the session has ended.
+    /// Returns when to call [`ClientSession::handle_timeout`] next, or `None` once the session has ended.
     pub(super) fn poll_timeout(&self) -> Option<SessionTime> {
         let next = match self.connection_state {
             ConnectionState::Waiting { until } | ConnectionState::Connecting { until } => until,
@@ -342,7 +346,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         };
         let closing = self.closing.as_ref().map(ClosingState::deadline);
         let search = self.read_write_search.as_ref().map(ReadWriteSearch::next_timeout);
-        let outage = self.outage.as_ref().map(Outage::next_timeout);
+        let outage = self.outage.as_ref().map(OutageState::next_timeout);
         [closing, search, outage, self.switch_deadline]
             .into_iter()
             .flatten()
@@ -350,7 +354,8 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             .map_or(Some(next), |other| Some(next.min(other)))
     }
 
-    /// Handles expired timers: starts connection attempts, sends pings and disconnects from unresponsive servers.
+    /// Handles all timers that are due at `now`, for example by starting a connection attempt, sending a ping or
+    /// disconnecting from an unresponsive server.
     pub(super) fn handle_timeout(&mut self, now: SessionTime) {
         if self.closing.as_ref().is_some_and(|closing| now >= closing.deadline()) {
             return self.finish(State::Closed, false);
@@ -370,7 +375,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
                 self.drop_connection(now, "no data from the server for two thirds of the session timeout");
             }
             ConnectionState::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
-                let ping = encode_frame(xid::PING, OpCode::Ping, &NoRecord);
+                let ping = encode_frame(xid::PING, OpCode::Ping, &EmptyRecord);
                 self.control.extend_from_slice(&ping);
                 self.pending_control.pings.push_back(now);
                 self.connection_state = ConnectionState::Up { last_sent: now, last_received };
@@ -400,7 +405,7 @@ impl<T: Responder, W: Watcher> Session<T, W> {
                 .hosts
                 .failure()
                 .max(self.is_handshaking().then_some(ConnectFailure::HandshakeTimedOut)),
-            disconnected_since: self.outage.as_ref().map(Outage::began),
+            disconnected_since: self.outage.as_ref().map(OutageState::began),
             expired_early: self.expired_early,
         }
     }
@@ -413,10 +418,10 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     }
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
-    fn submit(&mut self, request: Request<T, W>) {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
+    fn submit(&mut self, request: QueuedRequest<T, W>) {
         if self.is_ended() || self.closing.is_some() {
-            let cause = Cause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
+            let cause = ErrorCause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
             return self.complete(request.responder, Err(cause));
         }
         if let Some(watch) = &request.watch {
@@ -448,8 +453,8 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         self.timeout * 2 / 3
     }
 
-    fn complete(&mut self, responder: Option<T>, answer: RawResult) {
-        self.outputs.extend(responder.map(|responder| SessionOutput::Complete(responder, answer)));
+    fn complete(&mut self, responder: Option<T>, result: RawResult) {
+        self.outputs.extend(responder.map(|responder| SessionOutput::Complete(responder, result)));
     }
 
     fn notify(&mut self, watcher: W, kind: EventKind, path: &str) {
@@ -459,7 +464,12 @@ impl<T: Responder, W: Watcher> Session<T, W> {
 
     fn set_state(&mut self, state: State) {
         if self.state != state && !self.state.is_final() {
-            tracing::info!(session = format_args!("0x{:x}", self.id), from = ?self.state, to = ?state, "session state changed");
+            tracing::info!(
+                session = format_args!("0x{:x}", self.id),
+                from = ?self.state,
+                to = ?state,
+                "session state changed"
+            );
             self.state = state;
             self.outputs.push_back(SessionOutput::State(state));
         }
@@ -480,8 +490,8 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             && self.closing.is_none()
         {
             let record = WatchesRequest { path: path.to_string(), kind: kind.code() };
-            let special = Some(SpecialRequest::RemoveWatch);
-            self.pending.enqueue(Request::new(OpCode::RemoveWatches, false, special, &record));
+            let special = Some(SpecialRequestKind::RemoveWatch);
+            self.pending.enqueue(QueuedRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::request::{Responder, SessionTime, Watcher};
+use super::request::{CallResponder, SessionTime, WatchSink};
 use super::warning_schedule::WarningSchedule;
-use super::{Session, SessionOutput};
-use crate::client::net::four_letter::ServerState;
+use super::{ClientSession, SessionOutput};
+use crate::client::net::four_letter::ServingState;
 use crate::client::{ConnectFailure, State};
 use crate::wire::HostPort;
 
@@ -15,7 +15,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// State of a period during which the session is not connected to any server.
 #[derive(Debug)]
-pub(super) struct Outage {
+pub(super) struct OutageState {
     began: SessionTime,
     warnings: WarningSchedule,
     /// When the next round of `srvr` probes starts.
@@ -24,11 +24,11 @@ pub(super) struct Outage {
     to_probe: Vec<HostPort>,
 }
 
-impl Outage {
+impl OutageState {
     /// Creates the state for an outage that started at `began`.
     pub(super) fn since(began: SessionTime, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
-        Outage { began, warnings: WarningSchedule::new(timeout), probe_at, to_probe: Vec::new() }
+        OutageState { began, warnings: WarningSchedule::new(timeout), probe_at, to_probe: Vec::new() }
     }
 
     pub(super) fn began(&self) -> SessionTime {
@@ -40,7 +40,7 @@ impl Outage {
     }
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Starts `srvr` probes and emits an outage warning, if either is due.
     pub(super) fn check_outage(&mut self, now: SessionTime) {
         let Some(outage) = &mut self.outage else { return };
@@ -57,13 +57,13 @@ impl<T: Responder, W: Watcher> Session<T, W> {
     }
 
     /// Handles the result of the last [`SessionOutput::ProbeState`].
-    pub(in crate::client) fn on_state_probe(&mut self, state: Option<ServerState>) {
+    pub(in crate::client) fn on_state_probe(&mut self, state: Option<ServingState>) {
         let Some(outage) = &mut self.outage else { return };
         let Some(host) = outage.to_probe.pop() else { return };
         let next = outage.to_probe.last().cloned();
         let failure = match state {
-            Some(ServerState::NotServing) => ConnectFailure::NoQuorum,
-            Some(ServerState::Serving(zxid)) if zxid < self.last_zxid => ConnectFailure::Behind(zxid),
+            Some(ServingState::NotServing) => ConnectFailure::NoQuorum,
+            Some(ServingState::Serving(zxid)) if zxid < self.last_zxid => ConnectFailure::Behind(zxid),
             // The cause is unknown. The server may have regained its quorum in the meantime.
             _ => ConnectFailure::Closed,
         };

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-use super::request::{Request, Responder, SessionTime, SpecialRequest, WatchRequest, append_frame};
+use super::request::{CallResponder, QueuedRequest, SessionTime, SpecialRequestKind, WatchRequest, append_frame};
 
 /// Factor by which the queue may grow after a sweep before abandoned requests are swept again.
 const SWEEP_FACTOR: usize = 2;
@@ -15,8 +15,8 @@ const SWEEP_FACTOR: usize = 2;
 const MIN_SWEEP_LEN: usize = 64;
 
 /// Queued and outstanding requests.
-pub(crate) struct PendingRequests<T, W> {
-    queued: VecDeque<Request<T, W>>,
+pub(crate) struct ClientRequestQueue<T, W> {
+    queued: VecDeque<QueuedRequest<T, W>>,
     outstanding: VecDeque<OutstandingRequest<T, W>>,
     next_xid: i32,
     sweep_at: usize,
@@ -29,18 +29,23 @@ pub(crate) struct OutstandingRequest<T, W> {
     /// When the request was handed to the socket, or slightly earlier.
     pub(crate) sent_at: SessionTime,
     pub(crate) write: bool,
-    pub(crate) special: Option<SpecialRequest>,
+    pub(crate) special: Option<SpecialRequestKind>,
     pub(crate) responder: Option<T>,
     pub(crate) watch: Option<WatchRequest<W>>,
 }
 
-impl<T: Responder, W> PendingRequests<T, W> {
+impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     pub(crate) fn new() -> Self {
-        PendingRequests { queued: VecDeque::new(), outstanding: VecDeque::new(), next_xid: 1, sweep_at: MIN_SWEEP_LEN }
+        ClientRequestQueue {
+            queued: VecDeque::new(),
+            outstanding: VecDeque::new(),
+            next_xid: 1,
+            sweep_at: MIN_SWEEP_LEN,
+        }
     }
 
     /// Appends a request to the queue.
-    pub(crate) fn enqueue(&mut self, request: Request<T, W>) {
+    pub(crate) fn enqueue(&mut self, request: QueuedRequest<T, W>) {
         self.queued.push_back(request);
     }
 
@@ -55,7 +60,7 @@ impl<T: Responder, W> PendingRequests<T, W> {
     }
 
     /// Pops the next request that is not abandoned. The watches of skipped requests are added to `dropped`.
-    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<Request<T, W>> {
+    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<QueuedRequest<T, W>> {
         loop {
             let request = self.queued.pop_front()?;
             if !request.is_abandoned() {
@@ -66,12 +71,12 @@ impl<T: Responder, W> PendingRequests<T, W> {
     }
 
     /// Assigns an xid, appends the request to `out` and marks it as outstanding.
-    pub(crate) fn write(&mut self, request: Request<T, W>, now: SessionTime, out: &mut BytesMut) {
+    pub(crate) fn write(&mut self, request: QueuedRequest<T, W>, now: SessionTime, out: &mut BytesMut) {
         let xid = self.next_xid;
         // Wrap around to 1, because xids of 0 and below are reserved.
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         append_frame(out, &request.frame, xid);
-        let Request { write, special, responder, watch, frame: _ } = request;
+        let QueuedRequest { write, special, responder, watch, frame: _ } = request;
         if let Some(responder) = &responder {
             responder.sent(xid);
         }
@@ -89,12 +94,12 @@ impl<T: Responder, W> PendingRequests<T, W> {
     /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
     /// which applied only to that connection.
     pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {
-        self.queued.retain(|request| request.special != Some(SpecialRequest::RemoveWatch));
+        self.queued.retain(|request| request.special != Some(SpecialRequestKind::RemoveWatch));
         std::mem::take(&mut self.outstanding)
     }
 
     /// Takes all queued requests, oldest first.
-    pub(crate) fn drain_queued(&mut self) -> VecDeque<Request<T, W>> {
+    pub(crate) fn drain_queued(&mut self) -> VecDeque<QueuedRequest<T, W>> {
         std::mem::take(&mut self.queued)
     }
 
@@ -124,28 +129,28 @@ mod tests {
     use std::rc::Rc;
 
     use super::*;
-    use crate::client::session::request::{NoRecord, RawResult};
+    use crate::client::session::request::{EmptyRecord, RawResult};
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
-    struct Flag(Rc<Cell<bool>>);
+    struct FakeResponder(Rc<Cell<bool>>);
 
-    impl Responder for Flag {
+    impl CallResponder for FakeResponder {
         fn is_abandoned(&self) -> bool {
             self.0.get()
         }
 
-        fn complete(self, _answer: RawResult) {}
+        fn complete(self, _result: RawResult) {}
     }
 
-    fn request(special: Option<SpecialRequest>) -> (Request<Flag, ()>, Flag) {
-        let flag = Flag::default();
-        let mut request = Request::new(OpCode::Sync, false, special, &NoRecord);
+    fn request(special: Option<SpecialRequestKind>) -> (QueuedRequest<FakeResponder, ()>, FakeResponder) {
+        let flag = FakeResponder::default();
+        let mut request = QueuedRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
 
-    fn write_all(pending: &mut PendingRequests<Flag, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut ClientRequestQueue<FakeResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, SessionTime::ZERO, &mut out);
@@ -155,7 +160,7 @@ mod tests {
 
     #[test]
     fn xids_count_from_one_and_wrap_to_one() {
-        let mut pending = PendingRequests::new();
+        let mut pending = ClientRequestQueue::new();
         pending.enqueue(request(None).0);
         assert_eq!(write_all(&mut pending), [1]);
         pending.next_xid = i32::MAX;
@@ -168,7 +173,7 @@ mod tests {
 
     #[test]
     fn out_of_order_reply_matches_no_request() {
-        let mut pending = PendingRequests::new();
+        let mut pending = ClientRequestQueue::new();
         pending.enqueue(request(None).0);
         pending.enqueue(request(None).0);
         write_all(&mut pending);
@@ -180,7 +185,7 @@ mod tests {
 
     #[test]
     fn abandoned_request_is_not_written() {
-        let mut pending = PendingRequests::new();
+        let mut pending = ClientRequestQueue::new();
         let (first, dropped) = request(None);
         pending.enqueue(first);
         pending.enqueue(request(None).0);
@@ -191,10 +196,10 @@ mod tests {
 
     #[test]
     fn connection_loss_takes_outstanding_requests_and_drops_watch_removals() {
-        let mut pending = PendingRequests::new();
+        let mut pending = ClientRequestQueue::new();
         pending.enqueue(request(None).0);
         write_all(&mut pending);
-        pending.enqueue(request(Some(SpecialRequest::RemoveWatch)).0);
+        pending.enqueue(request(Some(SpecialRequestKind::RemoveWatch)).0);
         pending.enqueue(request(None).0);
         assert_eq!(pending.take_outstanding().len(), 1);
         assert_eq!(pending.drain_queued().len(), 1);
@@ -202,7 +207,7 @@ mod tests {
 
     #[test]
     fn abandoned_requests_do_not_accumulate() {
-        let mut pending = PendingRequests::new();
+        let mut pending = ClientRequestQueue::new();
         for _ in 0..10_000 {
             let (request, flag) = request(None);
             flag.0.set(true);

@@ -3,13 +3,13 @@
 use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
-use super::request::{RawResult, Responder, SessionTime, SpecialRequest, WatchKind, Watcher};
+use super::request::{CallResponder, RawResult, SessionTime, SpecialRequestKind, WatchKind, WatchSink};
 use super::watch_table::WatchOutcome;
-use super::{ConnectionState, Session};
-use crate::client::error::Cause;
+use super::{ClientSession, ConnectionState};
+use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
 use crate::client::{ConnectFailure, State};
-use crate::wire::jute::{Decode, DecodeError, Reader};
+use crate::wire::jute::{Decode, DecodeError, JuteReader};
 use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
 use crate::wire::{ErrorCode, Zxid, frame};
 
@@ -17,7 +17,7 @@ use crate::wire::{ErrorCode, Zxid, frame};
 /// children.
 const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: SessionTime, input: &mut BytesMut) {
         if let ConnectionState::Up { last_received, .. } = &mut self.connection_state {
@@ -44,15 +44,15 @@ impl<T: Responder, W: Watcher> Session<T, W> {
         }
     }
 
-    fn drop_malformed_connection(&mut self, now: SessionTime, why: &str) {
+    fn drop_malformed_connection(&mut self, now: SessionTime, reason: &str) {
         if self.is_handshaking() {
             self.record_failure(ConnectFailure::InvalidResponse);
         }
-        self.drop_connection(now, why);
+        self.drop_connection(now, reason);
     }
 
     fn on_frame(&mut self, now: SessionTime, frame: &Bytes) -> Result<(), DecodeError> {
-        let mut reader = Reader::new(frame);
+        let mut reader = JuteReader::new(frame);
         if let ConnectionState::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
             self.on_connect_response(now, sent_at, &response);
@@ -96,18 +96,18 @@ impl<T: Responder, W: Watcher> Session<T, W> {
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SpecialRequest::Close) => return self.finish(State::Closed, true),
+            Some(SpecialRequestKind::Close) => return self.finish(State::Closed, true),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
-            Some(SpecialRequest::RemoveWatch) if err != 0 => {
+            Some(SpecialRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");
             }
             _ => {}
         }
-        let answer: RawResult = match code {
+        let result: RawResult = match code {
             ErrorCode::Ok => Ok(record),
-            code => Err(Cause::Code { code, write: request.write }),
+            code => Err(ErrorCause::Code { code, write: request.write }),
         };
-        self.complete(request.responder, answer);
+        self.complete(request.responder, result);
     }
 
     fn on_event(&mut self, event: &WatcherEvent) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::event::WatchedEvent;
 use crate::wire::jute::Encode;
 use crate::wire::proto::RequestHeader;
@@ -18,10 +18,10 @@ use crate::wire::{HostPort, OpCode, Zxid, frame};
 pub(crate) type SessionTime = Duration;
 
 /// The undecoded result of a call: the reply body, or the cause of failure.
-pub(crate) type RawResult = Result<Bytes, Cause>;
+pub(crate) type RawResult = Result<Bytes, ErrorCause>;
 
 /// The destination of a call's result.
-pub(crate) trait Responder {
+pub(crate) trait CallResponder {
     /// Returns whether the caller has dropped or cancelled the call.
     fn is_abandoned(&self) -> bool;
     /// Called when the request is sent with this xid.
@@ -29,11 +29,11 @@ pub(crate) trait Responder {
     /// Called when the reply arrives, with its zxid.
     fn replied(&self, _zxid: Zxid) {}
     /// Delivers the result.
-    fn complete(self, answer: RawResult);
+    fn complete(self, result: RawResult);
 }
 
 /// The destination of a watch's events. Clones deliver to the same destination.
-pub(crate) trait Watcher: Clone {
+pub(crate) trait WatchSink: Clone {
     /// Returns whether the application has dropped the watch.
     fn is_abandoned(&self) -> bool;
     /// Delivers an event.
@@ -44,7 +44,7 @@ pub(crate) trait Watcher: Clone {
 /// contain credentials.
 pub(crate) enum SessionCommand<T, W> {
     /// Send a request.
-    Submit(Request<T, W>),
+    Submit(QueuedRequest<T, W>),
     /// The application dropped a watch.
     Unwatch(WatchId),
     /// Replace the list of hosts.
@@ -56,13 +56,13 @@ pub(crate) enum SessionCommand<T, W> {
 }
 
 /// An encoded request whose xid is not assigned yet.
-pub(crate) struct Request<T, W> {
+pub(crate) struct QueuedRequest<T, W> {
     /// The whole frame. Bytes 4 to 8 hold the xid, which is filled in when the request is sent.
     pub(crate) frame: BytesMut,
     /// Whether the request changes the tree. If so, a lost reply leaves its outcome unknown.
     pub(crate) write: bool,
-    /// Set if the session must handle the request specially.
-    pub(crate) special: Option<SpecialRequest>,
+    /// The kind of special handling that the request needs, or `None` for an ordinary request.
+    pub(crate) special: Option<SpecialRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
     /// The watch to register if the request succeeds.
@@ -71,7 +71,7 @@ pub(crate) struct Request<T, W> {
 
 /// Kinds of request that need special handling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SpecialRequest {
+pub(crate) enum SpecialRequestKind {
     /// Credentials, which use a reserved xid and are resent on every connection.
     Auth,
     /// A watch removal, which is valid only on the current connection.
@@ -112,17 +112,17 @@ pub(crate) enum WatchKind {
     PersistentRecursive,
 }
 
-impl<T, W> Request<T, W> {
+impl<T, W> QueuedRequest<T, W> {
     /// Encodes a request with no responder and no watch.
-    pub(crate) fn new(op: OpCode, write: bool, special: Option<SpecialRequest>, record: &impl Encode) -> Self {
-        Request { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
+    pub(crate) fn new(op: OpCode, write: bool, special: Option<SpecialRequestKind>, record: &impl Encode) -> Self {
+        QueuedRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
     }
 }
 
-impl<T: Responder, W> Request<T, W> {
+impl<T: CallResponder, W> QueuedRequest<T, W> {
     /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.responder.as_ref().is_some_and(Responder::is_abandoned)
+        self.responder.as_ref().is_some_and(CallResponder::is_abandoned)
     }
 }
 
@@ -145,8 +145,8 @@ pub(crate) fn append_frame(out: &mut BytesMut, frame: &[u8], xid: i32) {
 
 /// The empty body of requests that have only a header.
 #[derive(Debug)]
-pub(crate) struct NoRecord;
+pub(crate) struct EmptyRecord;
 
-impl Encode for NoRecord {
+impl Encode for EmptyRecord {
     fn encode(&self, _out: &mut BytesMut) {}
 }

@@ -71,7 +71,7 @@ impl SetWatchesBatch {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::wire::jute::{Decode, Reader};
+    use crate::wire::jute::{Decode, JuteReader};
     use crate::wire::proto::RequestHeader;
 
     #[test]
@@ -86,7 +86,7 @@ mod tests {
         for frame in frames {
             assert!(frame.len() < BATCH_BYTES + 2000);
             let frame = frame.freeze().slice(4..);
-            let mut reader = Reader::new(&frame);
+            let mut reader = JuteReader::new(&frame);
             let header = RequestHeader::decode(&mut reader).unwrap();
             assert_eq!(header.xid, xid::SET_WATCHES);
             let record = if header.op == OpCode::SetWatches.code() {

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use super::request::{Responder, SessionTime, Watcher};
-use super::{ConnectionState, Session, SessionOutput};
+use super::request::{CallResponder, SessionTime, WatchSink};
+use super::{ClientSession, ConnectionState, SessionOutput};
 use crate::wire::HostPort;
 
 /// Bounds on the delay between `isro` probes. The delay doubles after each round of hosts.
@@ -52,7 +52,7 @@ impl ReadWriteSearch {
     }
 }
 
-impl<T: Responder, W: Watcher> Session<T, W> {
+impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
     pub(in crate::client) fn on_writable_probe(&mut self, now: SessionTime, is_writable: bool) {
         let hosts = self.hosts.len();

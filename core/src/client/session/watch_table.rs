@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::request::{WatchId, WatchKind, WatchRequest, Watcher};
+use super::request::{WatchId, WatchKind, WatchRequest, WatchSink};
 use crate::client::event::EventKind;
 use crate::wire::{WatcherKind, path};
 
 /// All watches of a client, sorted by path.
 #[derive(Debug)]
-pub(crate) struct WatchTable<W> {
+pub(crate) struct ClientWatchTable<W> {
     nodes: BTreeMap<Arc<str>, PathWatches<W>>,
     /// Number of recursive watches. If it is zero, events skip the ancestor lookup.
     recursive: usize,
@@ -73,9 +73,9 @@ pub(crate) enum SetWatchesList {
     PersistentRecursive,
 }
 
-impl<W: Watcher> WatchTable<W> {
+impl<W: WatchSink> ClientWatchTable<W> {
     pub(crate) fn new() -> Self {
-        WatchTable { nodes: BTreeMap::new(), recursive: 0 }
+        ClientWatchTable { nodes: BTreeMap::new(), recursive: 0 }
     }
 
     /// Returns the number of paths with active or pending watches.
@@ -280,9 +280,9 @@ mod tests {
 
     /// A test watcher identified by a number. Odd numbers count as abandoned.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    struct Numbered(u64);
+    struct NumberedWatchSink(u64);
 
-    impl Watcher for Numbered {
+    impl WatchSink for NumberedWatchSink {
         fn is_abandoned(&self) -> bool {
             self.0 % 2 == 1
         }
@@ -294,19 +294,24 @@ mod tests {
         WatchId { path: path.into(), kind, serial }
     }
 
-    fn set(table: &mut WatchTable<Numbered>, path: &str, kind: WatchKind, serial: u64) -> Option<WatchRemoval> {
+    fn set(
+        table: &mut ClientWatchTable<NumberedWatchSink>,
+        path: &str,
+        kind: WatchKind,
+        serial: u64,
+    ) -> Option<WatchRemoval> {
         let id = id(path, kind, serial);
         table.add_pending(&id);
-        table.resolve_pending(WatchRequest { id, watcher: Numbered(serial) }, WatchOutcome::Set)
+        table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchOutcome::Set)
     }
 
-    fn triggered(table: &mut WatchTable<Numbered>, kind: EventKind, path: &str) -> Vec<u64> {
+    fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: EventKind, path: &str) -> Vec<u64> {
         table.fire(kind, path).into_iter().map(|watcher| watcher.0).collect()
     }
 
     #[test]
     fn watches_on_one_path_all_fire_once() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/a", WatchKind::Data, 2);
         set(&mut table, "/a", WatchKind::Exist, 4);
         set(&mut table, "/a", WatchKind::Child, 6);
@@ -321,7 +326,7 @@ mod tests {
 
     #[test]
     fn persistent_watches_refire_and_recursive_ones_match_descendants() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/a", WatchKind::Persistent, 2);
         set(&mut table, "/a", WatchKind::PersistentRecursive, 4);
         set(&mut table, "/", WatchKind::PersistentRecursive, 6);
@@ -335,7 +340,7 @@ mod tests {
 
     #[test]
     fn the_last_watch_dropped_is_removed_from_the_server() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/a", WatchKind::Data, 2);
         set(&mut table, "/a", WatchKind::Data, 4);
         assert_eq!(table.remove(&id("/a", WatchKind::Data, 2)), None);
@@ -347,18 +352,19 @@ mod tests {
 
     #[test]
     fn server_watch_is_kept_while_a_request_is_pending() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/a", WatchKind::Child, 2);
         let next = id("/a", WatchKind::Child, 4);
         table.add_pending(&next);
         assert_eq!(table.remove(&id("/a", WatchKind::Child, 2)), None);
-        let removal = table.resolve_pending(WatchRequest { id: next, watcher: Numbered(4) }, WatchOutcome::NotSet);
+        let removal =
+            table.resolve_pending(WatchRequest { id: next, watcher: NumberedWatchSink(4) }, WatchOutcome::NotSet);
         assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
     }
 
     #[test]
     fn a_watch_dropped_before_its_reply_is_removed_with_the_reply() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         let removal = set(&mut table, "/a", WatchKind::Child, 1);
         assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
         assert!(table.nodes.is_empty());
@@ -366,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_persistent_watch_is_removed_without_touching_its_neighbours() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/a", WatchKind::Persistent, 2);
         set(&mut table, "/a", WatchKind::Data, 4);
         assert_eq!(table.remove(&id("/a", WatchKind::Data, 4)), None);
@@ -381,14 +387,14 @@ mod tests {
 
     #[test]
     fn rearm_puts_each_watch_in_the_right_list() {
-        let mut table = WatchTable::new();
+        let mut table = ClientWatchTable::new();
         set(&mut table, "/d", WatchKind::Data, 2);
         set(&mut table, "/c", WatchKind::Child, 4);
         set(&mut table, "/p", WatchKind::Persistent, 6);
         set(&mut table, "/r", WatchKind::PersistentRecursive, 8);
         let missing = id("/e", WatchKind::Exist, 10);
         table.add_pending(&missing);
-        table.resolve_pending(WatchRequest { id: missing, watcher: Numbered(10) }, WatchOutcome::SetOnMissing);
+        table.resolve_pending(WatchRequest { id: missing, watcher: NumberedWatchSink(10) }, WatchOutcome::SetOnMissing);
         set(&mut table, "/b", WatchKind::Exist, 12);
         table.add_pending(&id("/queued", WatchKind::Data, 14));
         table.disarm();

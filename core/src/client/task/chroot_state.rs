@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::client::UnavailableReason;
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::client::session::request::RawResult;
 use crate::wire::ErrorCode;
 
@@ -43,10 +43,10 @@ impl ChrootStatus {
 
     /// Records the result of an `exists` call on the chroot. Called in reply order, so that errors of later calls can
     /// name the missing chroot.
-    pub(crate) fn record_exists_result(&self, answer: &RawResult) {
-        match answer {
+    pub(crate) fn record_exists_result(&self, result: &RawResult) {
+        match result {
             Ok(_) => self.is_missing.store(false, Ordering::Relaxed),
-            Err(Cause::Code { code: ErrorCode::NoNode, .. }) => self.is_missing.store(true, Ordering::Relaxed),
+            Err(ErrorCause::Code { code: ErrorCode::NoNode, .. }) => self.is_missing.store(true, Ordering::Relaxed),
             Err(_) => {}
         }
     }
@@ -54,15 +54,15 @@ impl ChrootStatus {
 
 /// Replaces NONODE with `NoChroot` if the path is under a chroot that is known to be missing.
 pub(crate) fn refine_no_node<'a>(
-    cause: Cause,
-    root: Option<&ChrootStatus>,
+    cause: ErrorCause,
+    chroot: Option<&ChrootStatus>,
     server_path: impl FnOnce() -> Cow<'a, str>,
-) -> Cause {
-    match (&cause, root) {
-        (Cause::Code { code: ErrorCode::NoNode, .. }, Some(root))
-            if root.is_missing() && root.contains(&server_path()) =>
+) -> ErrorCause {
+    match (&cause, chroot) {
+        (ErrorCause::Code { code: ErrorCode::NoNode, .. }, Some(chroot))
+            if chroot.is_missing() && chroot.contains(&server_path()) =>
         {
-            Cause::NoChroot(Box::new(root.unavailable_reason()))
+            ErrorCause::NoChroot(Box::new(chroot.unavailable_reason()))
         }
         _ => cause,
     }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::chroot_state::ChrootStatus;
 use super::trace::RequestTrace;
-use crate::client::session::request::{RawResult, Responder};
+use crate::client::session::request::{CallResponder, RawResult};
 use crate::wire::Zxid;
 
 /// The sending half of a call's result channel.
@@ -15,8 +15,8 @@ use crate::wire::Zxid;
 pub(crate) struct CallCompletion {
     sender: oneshot::Sender<RawResult>,
     trace: Option<Box<RequestTrace>>,
-    /// Set if the call is an `exists` on the connect string's chroot. The result updates it.
-    root: Option<Arc<ChrootStatus>>,
+    /// The status to update with the call's result, if the call is an `exists` on the connect string's chroot.
+    chroot_status: Option<Arc<ChrootStatus>>,
     /// Cancellation flag of a create, set by `Call::withdraw`.
     withdrawn: Option<Arc<AtomicBool>>,
 }
@@ -25,12 +25,12 @@ impl CallCompletion {
     /// Creates a completion and the receiver for its result.
     pub(crate) fn channel(trace: Option<Box<RequestTrace>>) -> (Self, oneshot::Receiver<RawResult>) {
         let (sender, receiver) = oneshot::channel();
-        (CallCompletion { sender, trace, root: None, withdrawn: None }, receiver)
+        (CallCompletion { sender, trace, chroot_status: None, withdrawn: None }, receiver)
     }
 
-    /// Makes the call's result record whether the chroot `root` exists.
-    pub(crate) fn with_chroot_status(mut self, root: Option<Arc<ChrootStatus>>) -> Self {
-        self.root = root;
+    /// Makes the call's result record in `chroot_status` whether the chroot exists.
+    pub(crate) fn with_chroot_status(mut self, chroot_status: Option<Arc<ChrootStatus>>) -> Self {
+        self.chroot_status = chroot_status;
         self
     }
 
@@ -41,7 +41,7 @@ impl CallCompletion {
     }
 }
 
-impl Responder for CallCompletion {
+impl CallResponder for CallCompletion {
     fn is_abandoned(&self) -> bool {
         self.sender.is_closed() || self.withdrawn.as_ref().is_some_and(|withdrawn| withdrawn.load(Ordering::Relaxed))
     }
@@ -58,14 +58,14 @@ impl Responder for CallCompletion {
         }
     }
 
-    fn complete(self, answer: RawResult) {
+    fn complete(self, result: RawResult) {
         if let Some(trace) = self.trace {
-            trace.end(&answer);
+            trace.end(&result);
         }
-        if let Some(root) = self.root {
-            root.record_exists_result(&answer);
+        if let Some(chroot_status) = self.chroot_status {
+            chroot_status.record_exists_result(&result);
         }
         // Sending fails only if the call was dropped.
-        let _ignored = self.sender.send(answer);
+        let _ignored = self.sender.send(result);
     }
 }

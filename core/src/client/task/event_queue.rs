@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use crate::client::event::{EventKind, WatchedEvent};
-use crate::client::session::request::Watcher;
+use crate::client::session::request::WatchSink;
 
 /// Maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
 /// [`EventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
@@ -13,25 +13,25 @@ pub(crate) const MAX_QUEUED_EVENTS: usize = 4096;
 
 /// The unconsumed events of one watch.
 #[derive(Debug)]
-pub(crate) struct EventQueue {
+pub(crate) struct WatchEventQueue {
     one_shot: bool,
-    inner: Mutex<Inner>,
+    inner: Mutex<WatchEventQueueState>,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct WatchEventQueueState {
     events: VecDeque<WatchedEvent>,
     waker: Option<Waker>,
-    /// No more events will be added.
+    /// Whether the watch has ended, so that no more events will be added.
     ended: bool,
-    /// The application dropped the watch.
+    /// Whether the application has dropped the watch.
     abandoned: bool,
 }
 
-impl EventQueue {
+impl WatchEventQueue {
     /// Creates a queue that ends after its first event if `one_shot`, and otherwise with the session.
     pub(crate) fn new(one_shot: bool) -> Self {
-        EventQueue { one_shot, inner: Mutex::default() }
+        WatchEventQueue { one_shot, inner: Mutex::default() }
     }
 
     /// Polls for the next event. Returns `None` once the queue has ended and is empty.
@@ -55,13 +55,13 @@ impl EventQueue {
         !inner.ended
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, WatchEventQueueState> {
         // Ignoring poison is safe: nothing panics under the lock, and every statement leaves the queue consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Watcher for std::sync::Arc<EventQueue> {
+impl WatchSink for std::sync::Arc<WatchEventQueue> {
     fn is_abandoned(&self) -> bool {
         self.lock().abandoned
     }
@@ -95,13 +95,13 @@ mod tests {
         WatchedEvent { kind, path: "/a".into(), state: State::Connected }
     }
 
-    fn take(queue: &EventQueue) -> Poll<Option<WatchedEvent>> {
+    fn take(queue: &WatchEventQueue) -> Poll<Option<WatchedEvent>> {
         queue.poll_next(&mut Context::from_waker(Waker::noop()))
     }
 
     #[test]
     fn a_one_shot_queue_ends_with_its_first_event() {
-        let queue = Arc::new(EventQueue::new(true));
+        let queue = Arc::new(WatchEventQueue::new(true));
         assert!(take(&queue).is_pending());
         queue.notify(event(EventKind::NodeCreated));
         queue.notify(event(EventKind::NodeDeleted));
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn overflow_is_replaced_by_a_resynced_event() {
-        let queue = Arc::new(EventQueue::new(false));
+        let queue = Arc::new(WatchEventQueue::new(false));
         for _ in 0..=MAX_QUEUED_EVENTS {
             queue.notify(event(EventKind::NodeDataChanged));
         }
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn abandoned_queue_discards_events() {
-        let queue = Arc::new(EventQueue::new(false));
+        let queue = Arc::new(WatchEventQueue::new(false));
         queue.notify(event(EventKind::NodeCreated));
         assert!(queue.abandon());
         queue.notify(event(EventKind::NodeDeleted));

@@ -19,17 +19,17 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct SessionExecutor {
     runtime: Handle,
     /// Keeps the dedicated thread alive, if there is one.
-    thread: Option<Arc<SessionThread>>,
+    thread: Option<Arc<SessionThreadHandle>>,
 }
 
 /// Handle to the dedicated thread. Dropping it stops the thread.
 #[derive(Debug)]
-struct SessionThread {
+struct SessionThreadHandle {
     _keep_alive: oneshot::Sender<Infallible>,
 }
 
-/// Guard held by a task in the runtime that created the client. When that runtime shuts down, the guard stops the
-/// session thread, so an exiting program closes its sessions.
+/// Guard held by a task in the runtime that created the client. When that runtime shuts down, dropping the guard stops
+/// the session thread, so an exiting program closes its sessions.
 struct ShutdownGuard {
     /// Dropping this sender stops the thread.
     stop_tx: Option<oneshot::Sender<Infallible>>,
@@ -100,5 +100,5 @@ fn spawn_dedicated(parent: &Handle) -> io::Result<SessionExecutor> {
         let _ended = exited_rx.await;
         drop(guard);
     }));
-    Ok(SessionExecutor { runtime, thread: Some(Arc::new(SessionThread { _keep_alive: keep_alive_tx })) })
+    Ok(SessionExecutor { runtime, thread: Some(Arc::new(SessionThreadHandle { _keep_alive: keep_alive_tx })) })
 }

@@ -6,14 +6,14 @@ use tokio::sync::{mpsc, watch};
 
 use super::clock::SleepClock;
 use super::completion::CallCompletion;
-use super::event_queue::EventQueue;
+use super::event_queue::WatchEventQueue;
 use super::published::PublishedStatus;
 use crate::client::error::unavailable::WaitLabels;
 use crate::client::session::request::SessionCommand;
 use crate::client::{HostFailure, State};
 
 /// The concrete command type that the session task receives.
-pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<EventQueue>>;
+pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQueue>>;
 
 /// Sends commands to the session task. The channel is unbounded: callers apply backpressure by awaiting calls or
 /// limiting their number.
@@ -21,7 +21,7 @@ pub(crate) type CommandSender = mpsc::UnboundedSender<DriverCommand>;
 
 /// State that the session task publishes to client handles.
 #[derive(Debug)]
-pub(crate) struct SharedState {
+pub(crate) struct SharedSessionState {
     pub(crate) state: watch::Sender<State>,
     pub(crate) published: Mutex<PublishedStatus>,
     /// The last connection failure of each host.

@@ -61,10 +61,10 @@ impl RequestTrace {
     }
 
     /// Records the latency and any error, and emits the completion event.
-    pub(crate) fn end(&self, answer: &RawResult) {
+    pub(crate) fn end(&self, result: &RawResult) {
         let latency_us = u64::try_from(self.called_at.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.span.record("latency_us", latency_us);
-        match answer {
+        match result {
             Ok(_) => tracing::debug!(target: TARGET, parent: &self.span, "answered"),
             Err(cause) => {
                 self.span.record("error", display(cause));

@@ -1,4 +1,5 @@
-//! The session task. It owns the stream and the timer, feeds the `Session` state machine and executes its outputs.
+//! The session task. It owns the stream and the timer, feeds the `ClientSession` state machine and executes its
+//! outputs.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,14 +15,14 @@ use tokio::time::{Instant, Sleep};
 
 use super::clock::SleepAwareInstant;
 use super::completion::CallCompletion;
-use super::event_queue::EventQueue;
+use super::event_queue::WatchEventQueue;
 use super::published::PublishedStatus;
-use super::shared::{DriverCommand, SharedState};
+use super::shared::{DriverCommand, SharedSessionState};
 use crate::client::error::unavailable;
-use crate::client::net::connector::{ClientStream, Connector, OpenedStream, next_completed};
-use crate::client::net::four_letter::{self, ServerState};
-use crate::client::session::request::{Responder, SessionTime, Watcher};
-use crate::client::session::{Session, SessionConfig, SessionOutput, SessionSnapshot};
+use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
+use crate::client::net::four_letter::{self, ServingState};
+use crate::client::session::request::{CallResponder, SessionTime, WatchSink};
+use crate::client::session::{ClientSession, SessionConfig, SessionOutput, SessionSnapshot};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -37,8 +38,8 @@ const MAX_COMMANDS_PER_ITERATION: usize = 4096;
 /// Runs a session until it ends.
 pub(crate) async fn run(
     config: SessionConfig,
-    connector: Connector,
-    shared: Arc<SharedState>,
+    connector: ServerConnector,
+    shared: Arc<SharedSessionState>,
     mut commands: mpsc::UnboundedReceiver<DriverCommand>,
 ) {
     let mut driver = SessionDriver::new(config, connector, shared);
@@ -60,7 +61,7 @@ pub(crate) async fn run(
             biased;
             event = driver.stream_state.next_event(&driver.out, &mut driver.input) => driver.on_io_event(event),
             result = next_probe_result(&mut driver.probe) => match result {
-                ProbeResult::Writable(writes) => driver.session.on_writable_probe(driver.now(), writes),
+                ProbeResult::Writable(is_writable) => driver.session.on_writable_probe(driver.now(), is_writable),
                 ProbeResult::State(state) => driver.session.on_state_probe(state),
             },
             () = timer.as_mut() => driver.session.handle_timeout(driver.now()),
@@ -79,14 +80,14 @@ pub(crate) async fn run(
     driver.drain_outputs();
 }
 
-/// I/O driver that connects a `Session` to its stream, buffers and clock.
+/// I/O driver that connects a `ClientSession` to its stream, buffers and clock.
 struct SessionDriver {
-    session: Session<CallCompletion, Arc<EventQueue>>,
-    shared: Arc<SharedState>,
+    session: ClientSession<CallCompletion, Arc<WatchEventQueue>>,
+    shared: Arc<SharedSessionState>,
     start: Instant,
     /// Total system sleep that `start` has already been adjusted for.
     slept: Duration,
-    connector: Connector,
+    connector: ServerConnector,
     stream_state: StreamState,
     out: BytesMut,
     input: BytesMut,
@@ -102,7 +103,7 @@ type ProbeFuture = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
 /// The result of an `isro` or `srvr` probe.
 enum ProbeResult {
     Writable(bool),
-    State(Option<ServerState>),
+    State(Option<ServingState>),
 }
 
 enum StreamState {
@@ -123,11 +124,11 @@ enum IoEvent {
 }
 
 impl SessionDriver {
-    fn new(config: SessionConfig, connector: Connector, shared: Arc<SharedState>) -> Self {
+    fn new(config: SessionConfig, connector: ServerConnector, shared: Arc<SharedSessionState>) -> Self {
         SessionDriver {
             slept: shared.clock.slept(),
             connector,
-            session: Session::new(config, SessionTime::ZERO),
+            session: ClientSession::new(config, SessionTime::ZERO),
             shared,
             start: Instant::now(),
             stream_state: StreamState::Down(Vec::new()),
@@ -160,8 +161,8 @@ impl SessionDriver {
                 SessionOutput::Connect(host) => self.open(host),
                 SessionOutput::Disconnect => self.disconnect(),
                 SessionOutput::ProbeWritable(host) => {
-                    let writes = four_letter::probe_writable(self.connector.clone(), host);
-                    self.probe = Some(Box::pin(async { ProbeResult::Writable(writes.await) }));
+                    let is_writable = four_letter::probe_writable(self.connector.clone(), host);
+                    self.probe = Some(Box::pin(async { ProbeResult::Writable(is_writable.await) }));
                 }
                 SessionOutput::ProbeState(host) => {
                     let state = four_letter::probe_state(self.connector.clone(), host);
@@ -206,9 +207,9 @@ impl SessionDriver {
             session = format_args!("0x{:x}", snapshot.id()),
             waited_s = waited.as_secs(),
             hosts = unavailable::format_failures(&self.shared.failures.borrow()),
-            seen = %snapshot.last_zxid,
-            calls = snapshot.queued,
-            waiting = self.shared.wait_labels.summary(),
+            last_seen_zxid = %snapshot.last_zxid,
+            queued_requests = snapshot.queued,
+            waiting_for = self.shared.wait_labels.summary(),
             "cannot connect to any server; still retrying"
         );
     }
@@ -269,9 +270,9 @@ impl SessionDriver {
         }
     }
 
-    fn on_connection_lost(&mut self, now: SessionTime, why: &io::Error) {
+    fn on_connection_lost(&mut self, now: SessionTime, error: &io::Error) {
         self.disconnect();
-        self.session.on_disconnected(now, why);
+        self.session.on_disconnected(now, error);
     }
 
     fn disconnect(&mut self) {

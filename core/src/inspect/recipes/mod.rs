@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use names::{ContenderKind, ContenderName, QueuePosition, is_guid, item_framework};
 
-pub use names::Framework;
+pub use names::RecipeLibrary;
 pub use scan::{DetectedRecipe, RecipeEntry, RecipeScanner, ZnodeSource};
 
 /// The attributes of a child znode that recipe detection uses.
@@ -21,13 +21,13 @@ pub struct ChildZnode<'a> {
 
 /// A recipe that can be recognised from its znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Recipe {
-    Lock(Framework),
-    ReadWriteLock(Framework),
+pub enum RecipeKind {
+    Lock(RecipeLibrary),
+    ReadWriteLock(RecipeLibrary),
     /// A semaphore, with the children `locks` and `leases`.
     Semaphore,
-    Latch(Framework),
-    Queue(Framework),
+    Latch(RecipeLibrary),
+    Queue(RecipeLibrary),
     /// Kazoo's `LockingQueue`, with the children `entries` and `taken`.
     LockingQueue,
     /// One service of a service registry, whose children are its instances.
@@ -37,11 +37,11 @@ pub enum Recipe {
     Group,
     /// A counter stored as a 4- or 8-byte integer, with its value.
     Counter(i64),
-    /// A master-worker cluster, with the children `master`, `workers`, `tasks` and `assign`.
+    /// A master-worker cluster, with the children `workers`, `tasks` and `assign`, and `master` while there is one.
     MasterWorker,
 }
 
-impl Recipe {
+impl RecipeKind {
     /// Returns the display name of the recipe, such as `lock`.
     pub fn kind(self) -> &'static str {
         match self {
@@ -63,8 +63,8 @@ impl Recipe {
     pub fn name(self) -> String {
         let framework = match self {
             Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
-            Self::Semaphore | Self::Service => Framework::Curator,
-            Self::LockingQueue => Framework::Kazoo,
+            Self::Semaphore | Self::Service => RecipeLibrary::Curator,
+            Self::LockingQueue => RecipeLibrary::Kazoo,
             Self::DoubleBarrier | Self::Group | Self::Counter(_) | Self::MasterWorker => return self.kind().to_owned(),
         };
         format!("{} ({framework:?})", self.kind())
@@ -72,47 +72,47 @@ impl Recipe {
 }
 
 /// Detects a recipe from the names of a znode's children alone. Returns `None` if the names are inconclusive.
-pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Recipe> {
+pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<RecipeKind> {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let has = |wanted: &[&str]| wanted.iter().all(|name| names.contains(name));
     if has(&["workers", "tasks", "assign"]) {
-        return Some(Recipe::MasterWorker);
+        return Some(RecipeKind::MasterWorker);
     }
     if has(&["locks", "leases"]) {
-        return Some(Recipe::Semaphore);
+        return Some(RecipeKind::Semaphore);
     }
     if has(&["entries", "taken"]) {
-        return Some(Recipe::LockingQueue);
+        return Some(RecipeKind::LockingQueue);
     }
     let contenders: Vec<ContenderName> = names.iter().filter_map(|name| ContenderName::parse(name)).collect();
     if let Some(first) = contenders.first() {
         return detect_by_contenders(first.framework, &contenders);
     }
-    let items: BTreeSet<Framework> = names.iter().filter_map(|name| item_framework(name)).collect();
+    let items: BTreeSet<RecipeLibrary> = names.iter().filter_map(|name| item_framework(name)).collect();
     if let (Some(framework), 1) = (items.first(), items.len()) {
-        return Some(Recipe::Queue(*framework));
+        return Some(RecipeKind::Queue(*framework));
     }
     let is_barrier = names.contains("ready") && names.iter().all(|name| *name == "ready" || is_guid(name));
-    is_barrier.then_some(Recipe::DoubleBarrier)
+    is_barrier.then_some(RecipeKind::DoubleBarrier)
 }
 
 /// Detects a lock or an election from its contenders. Returns `None` if frameworks or recipes are mixed under one
 /// znode, because the holder is then undefined.
-fn detect_by_contenders(framework: Framework, contenders: &[ContenderName]) -> Option<Recipe> {
+fn detect_by_contenders(framework: RecipeLibrary, contenders: &[ContenderName]) -> Option<RecipeKind> {
     let kinds: BTreeSet<ContenderKind> = contenders.iter().map(|contender| contender.kind).collect();
     if contenders.iter().any(|contender| contender.framework != framework) {
         return None;
     }
     let kinds: Vec<ContenderKind> = kinds.into_iter().collect();
     match kinds[..] {
-        [ContenderKind::Lock] => Some(Recipe::Lock(framework)),
-        [ContenderKind::Lead] => Some(Recipe::Latch(framework)),
+        [ContenderKind::Lock] => Some(RecipeKind::Lock(framework)),
+        [ContenderKind::Lead] => Some(RecipeKind::Latch(framework)),
         // Kazoo's write locks use the same names as its exclusive locks.
-        [ContenderKind::Lock, ContenderKind::Read] if framework == Framework::Kazoo => {
-            Some(Recipe::ReadWriteLock(framework))
+        [ContenderKind::Lock, ContenderKind::Read] if framework == RecipeLibrary::Kazoo => {
+            Some(RecipeKind::ReadWriteLock(framework))
         }
         [ContenderKind::Read | ContenderKind::Write] | [ContenderKind::Read, ContenderKind::Write] => {
-            Some(Recipe::ReadWriteLock(framework))
+            Some(RecipeKind::ReadWriteLock(framework))
         }
         _ => None,
     }
@@ -124,18 +124,18 @@ fn is_item(name: &str) -> bool {
 }
 
 /// Detects a recipe from a znode's data and its children's owners and data. Used when the names are inconclusive.
-pub fn detect_by_contents(data: &[u8], children: &[ChildZnode<'_>]) -> Option<Recipe> {
+pub fn detect_by_contents(data: &[u8], children: &[ChildZnode<'_>]) -> Option<RecipeKind> {
     if children.is_empty() {
-        return counter(data).map(Recipe::Counter);
+        return counter(data).map(RecipeKind::Counter);
     }
     if children.iter().all(|child| is_instance(child)) {
-        return Some(Recipe::Service);
+        return Some(RecipeKind::Service);
     }
     // Contenders whose names did not identify a single recipe must not be reported as a group.
     if children.iter().any(|child| ContenderName::parse(child.name).is_some()) {
         return None;
     }
-    children.iter().all(|child| child.is_ephemeral).then_some(Recipe::Group)
+    children.iter().all(|child| child.is_ephemeral).then_some(RecipeKind::Group)
 }
 
 /// Returns whether the child holds a Curator `ServiceInstance`: JSON with a service name, an address, and an id equal
@@ -194,7 +194,7 @@ fn lacks_position(name: &str) -> bool {
 /// `created` gives the creation zxid of contenders whose names have no position. Such contenders are dropped if they
 /// are missing from `created`, as are names that are not contenders.
 fn assign_roles<'a>(
-    recipe: Recipe,
+    recipe: RecipeKind,
     names: impl IntoIterator<Item = &'a str>,
     created: &BTreeMap<String, i64>,
 ) -> Vec<(RecipeRole, &'a str)> {
@@ -211,7 +211,7 @@ fn assign_roles<'a>(
     let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {
         only_readers &= kind == ContenderKind::Read;
         let role = match recipe {
-            Recipe::Latch(_) if position == 0 => RecipeRole::Leads,
+            RecipeKind::Latch(_) if position == 0 => RecipeRole::Leads,
             _ if position == 0 || only_readers => RecipeRole::Holds,
             _ => RecipeRole::Waits,
         };
@@ -232,7 +232,7 @@ mod tests {
         format!("0123456789abcdef0123456789abcdef{marker}{sequence:010}")
     }
 
-    fn recognised(names: &[String]) -> Option<Recipe> {
+    fn recognised(names: &[String]) -> Option<RecipeKind> {
         detect_by_names(names.iter().map(String::as_str))
     }
 
@@ -240,19 +240,19 @@ mod tests {
     fn detects_recipes_by_child_names() {
         let words = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let table = [
-            (vec![named("lock-", 1), named("lock-", 2)], Some(Recipe::Lock(Framework::Curator))),
-            (vec![kazoo("__lock__", 1)], Some(Recipe::Lock(Framework::Kazoo))),
-            (words(&["x-1f-0000000001"]), Some(Recipe::Lock(Framework::ZooKeeper))),
-            (vec![named("__READ__", 1), named("__WRIT__", 2)], Some(Recipe::ReadWriteLock(Framework::Curator))),
-            (vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)], Some(Recipe::ReadWriteLock(Framework::Kazoo))),
-            (words(&["locks", "leases"]), Some(Recipe::Semaphore)),
-            (vec![named("latch-", 1)], Some(Recipe::Latch(Framework::Curator))),
-            (words(&["queue-0000000001"]), Some(Recipe::Queue(Framework::Curator))),
-            (words(&["entry-100-0000000001"]), Some(Recipe::Queue(Framework::Kazoo))),
-            (words(&["entries", "taken"]), Some(Recipe::LockingQueue)),
-            (words(&["0123456789abcdef0123456789abcdef", "ready"]), Some(Recipe::DoubleBarrier)),
-            (words(&["assign", "master", "tasks", "workers"]), Some(Recipe::MasterWorker)),
-            (words(&["assign", "tasks", "workers"]), Some(Recipe::MasterWorker)),
+            (vec![named("lock-", 1), named("lock-", 2)], Some(RecipeKind::Lock(RecipeLibrary::Curator))),
+            (vec![kazoo("__lock__", 1)], Some(RecipeKind::Lock(RecipeLibrary::Kazoo))),
+            (words(&["x-1f-0000000001"]), Some(RecipeKind::Lock(RecipeLibrary::ZooKeeper))),
+            (vec![named("__READ__", 1), named("__WRIT__", 2)], Some(RecipeKind::ReadWriteLock(RecipeLibrary::Curator))),
+            (vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)], Some(RecipeKind::ReadWriteLock(RecipeLibrary::Kazoo))),
+            (words(&["locks", "leases"]), Some(RecipeKind::Semaphore)),
+            (vec![named("latch-", 1)], Some(RecipeKind::Latch(RecipeLibrary::Curator))),
+            (words(&["queue-0000000001"]), Some(RecipeKind::Queue(RecipeLibrary::Curator))),
+            (words(&["entry-100-0000000001"]), Some(RecipeKind::Queue(RecipeLibrary::Kazoo))),
+            (words(&["entries", "taken"]), Some(RecipeKind::LockingQueue)),
+            (words(&["0123456789abcdef0123456789abcdef", "ready"]), Some(RecipeKind::DoubleBarrier)),
+            (words(&["assign", "master", "tasks", "workers"]), Some(RecipeKind::MasterWorker)),
+            (words(&["assign", "tasks", "workers"]), Some(RecipeKind::MasterWorker)),
             // Contenders or items that do not coordinate with each other are not one recipe.
             (vec![named("lock-", 1), kazoo("__lock__", 2)], None),
             (vec![named("lock-", 1), named("latch-", 2)], None),
@@ -270,15 +270,15 @@ mod tests {
     fn detects_recipes_by_data_and_owners() {
         let child = |name, is_ephemeral, data| ChildZnode { name, is_ephemeral, data };
         let instance = br#"{"name":"search","id":"i-1","address":"10.0.0.1","port":80,"serviceType":"DYNAMIC"}"#;
-        assert_eq!(detect_by_contents(b"", &[child("i-1", true, instance)]), Some(Recipe::Service));
-        assert_eq!(detect_by_contents(b"", &[child("i-2", true, instance)]), Some(Recipe::Group));
-        assert_eq!(detect_by_contents(b"", &[child("a", true, b""), child("b", true, b"x")]), Some(Recipe::Group));
+        assert_eq!(detect_by_contents(b"", &[child("i-1", true, instance)]), Some(RecipeKind::Service));
+        assert_eq!(detect_by_contents(b"", &[child("i-2", true, instance)]), Some(RecipeKind::Group));
+        assert_eq!(detect_by_contents(b"", &[child("a", true, b""), child("b", true, b"x")]), Some(RecipeKind::Group));
         assert_eq!(detect_by_contents(b"", &[child("a", true, b""), child("b", false, b"x")]), None);
         // Regression test: Curator and Kazoo lock contenders under one znode were reported as a group.
         let (curator_name, kazoo_name) = (named("lock-", 1), kazoo("__lock__", 2));
         assert_eq!(detect_by_contents(b"", &[child(&curator_name, true, b""), child(&kazoo_name, true, b"")]), None);
-        assert_eq!(detect_by_contents(&[0, 0, 1, 0], &[]), Some(Recipe::Counter(256)));
-        assert_eq!(detect_by_contents(&(-1_i64).to_be_bytes(), &[]), Some(Recipe::Counter(-1)));
+        assert_eq!(detect_by_contents(&[0, 0, 1, 0], &[]), Some(RecipeKind::Counter(256)));
+        assert_eq!(detect_by_contents(&(-1_i64).to_be_bytes(), &[]), Some(RecipeKind::Counter(-1)));
         assert_eq!(detect_by_contents(b"2026", &[]), None);
         assert_eq!(detect_by_contents(b"", &[]), None);
     }
@@ -286,13 +286,16 @@ mod tests {
     #[test]
     fn readers_hold_together_until_the_first_writer() {
         let names = [named("__READ__", 4), named("__WRIT__", 3), named("__READ__", 2), named("__READ__", 1)];
-        let roles =
-            assign_roles(Recipe::ReadWriteLock(Framework::Curator), names.iter().map(String::as_str), &BTreeMap::new());
+        let roles = assign_roles(
+            RecipeKind::ReadWriteLock(RecipeLibrary::Curator),
+            names.iter().map(String::as_str),
+            &BTreeMap::new(),
+        );
         let expected = [(RecipeRole::Holds, 3), (RecipeRole::Holds, 2), (RecipeRole::Waits, 1), (RecipeRole::Waits, 0)];
         assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
         let writer = [named("__WRIT__", 1), named("__READ__", 2)];
         let roles = assign_roles(
-            Recipe::ReadWriteLock(Framework::Curator),
+            RecipeKind::ReadWriteLock(RecipeLibrary::Curator),
             writer.iter().map(String::as_str),
             &BTreeMap::new(),
         );
@@ -303,7 +306,8 @@ mod tests {
     fn first_latch_contender_is_the_leader() {
         let names = [named("latch-", i32::MAX), "_c_01234567-89ab-cdef-0123-456789abcdef-latch--2147483648".to_owned()];
         let created = names.iter().cloned().zip([7, 9]).collect();
-        let roles = assign_roles(Recipe::Latch(Framework::Curator), names.iter().rev().map(String::as_str), &created);
+        let roles =
+            assign_roles(RecipeKind::Latch(RecipeLibrary::Curator), names.iter().rev().map(String::as_str), &created);
         assert_eq!(roles, [(RecipeRole::Leads, names[0].as_str()), (RecipeRole::Waits, names[1].as_str())]);
     }
 }

@@ -2,7 +2,7 @@
 
 /// The library whose naming scheme a znode follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Framework {
+pub enum RecipeLibrary {
     /// Apache Curator. Menagerie uses the same names by default.
     Curator,
     /// Kazoo, the Python client.
@@ -26,7 +26,7 @@ pub(super) enum ContenderKind {
 /// The parsed name of a contender znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ContenderName {
-    pub(super) framework: Framework,
+    pub(super) framework: RecipeLibrary,
     pub(super) kind: ContenderKind,
     pub(super) position: QueuePosition,
 }
@@ -48,14 +48,14 @@ impl ContenderName {
     /// Parses a contender name such as `_c_<uuid>-lock-0000000001`.
     pub(super) fn parse(name: &str) -> Option<ContenderName> {
         let table = [
-            ("_c_", "-lock-", Framework::Curator, ContenderKind::Lock),
-            ("_c_", "-latch-", Framework::Curator, ContenderKind::Lead),
-            ("_c_", "-lease-", Framework::Curator, ContenderKind::Lease),
-            ("_c_", "-__READ__", Framework::Curator, ContenderKind::Read),
-            ("_c_", "-__WRIT__", Framework::Curator, ContenderKind::Write),
-            ("", "__rlock__", Framework::Kazoo, ContenderKind::Read),
-            ("", "__lock__", Framework::Kazoo, ContenderKind::Lock),
-            ("", "-lock-", Framework::ZooKeeper, ContenderKind::Lock),
+            ("_c_", "-lock-", RecipeLibrary::Curator, ContenderKind::Lock),
+            ("_c_", "-latch-", RecipeLibrary::Curator, ContenderKind::Lead),
+            ("_c_", "-lease-", RecipeLibrary::Curator, ContenderKind::Lease),
+            ("_c_", "-__READ__", RecipeLibrary::Curator, ContenderKind::Read),
+            ("_c_", "-__WRIT__", RecipeLibrary::Curator, ContenderKind::Write),
+            ("", "__rlock__", RecipeLibrary::Kazoo, ContenderKind::Read),
+            ("", "__lock__", RecipeLibrary::Kazoo, ContenderKind::Lock),
+            ("", "-lock-", RecipeLibrary::ZooKeeper, ContenderKind::Lock),
         ];
         let guid = table.into_iter().find_map(|(prefix, marker, framework, kind)| {
             let (guid, number) = name.strip_prefix(prefix)?.split_once(marker)?;
@@ -66,7 +66,7 @@ impl ContenderName {
             let (session, number) = name.strip_prefix("x-")?.split_once('-')?;
             let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
             let contender = ContenderName {
-                framework: Framework::ZooKeeper,
+                framework: RecipeLibrary::ZooKeeper,
                 kind: ContenderKind::Lock,
                 position: position(number)?,
             };
@@ -76,20 +76,20 @@ impl ContenderName {
 }
 
 /// Returns the framework that uses `name` for a queue item, or `None` if it is not an item name.
-pub(super) fn item_framework(name: &str) -> Option<Framework> {
+pub(super) fn item_framework(name: &str) -> Option<RecipeLibrary> {
     let ends_in_sequence = |rest: &str| rest.len() >= 10 && rest.get(rest.len() - 10..).and_then(position).is_some();
     if name.strip_prefix("queue-").is_some_and(ends_in_sequence) {
-        return Some(Framework::Curator);
+        return Some(RecipeLibrary::Curator);
     }
     if name.strip_prefix("item-").is_some_and(|rest| rest.matches('|').count() == 2 && ends_in_sequence(rest)) {
-        return Some(Framework::Menagerie);
+        return Some(RecipeLibrary::Menagerie);
     }
     if name.strip_prefix("qn-").is_some_and(|rest| position(rest).is_some()) {
-        return Some(Framework::ZooKeeper);
+        return Some(RecipeLibrary::ZooKeeper);
     }
     let (priority, number) = name.strip_prefix("entry-")?.split_once('-')?;
     let is_kazoo = priority.len() == 3 && priority.bytes().all(|byte| byte.is_ascii_digit());
-    (is_kazoo && position(number).is_some()).then_some(Framework::Kazoo)
+    (is_kazoo && position(number).is_some()).then_some(RecipeLibrary::Kazoo)
 }
 
 /// Returns whether `text` is 32 hexadecimal digits, either plain or with the dashes of a UUID.
@@ -129,15 +129,15 @@ mod tests {
     #[test]
     fn parses_contender_names_of_each_framework() {
         let table = [
-            (format!("_c_{DASHED}-lock-0000000042"), Framework::Curator, ContenderKind::Lock),
-            (format!("_c_{DASHED}-latch-0000000042"), Framework::Curator, ContenderKind::Lead),
-            (format!("_c_{DASHED}-lease-0000000042"), Framework::Curator, ContenderKind::Lease),
-            (format!("_c_{DASHED}-__READ__0000000042"), Framework::Curator, ContenderKind::Read),
-            (format!("_c_{DASHED}-__WRIT__0000000042"), Framework::Curator, ContenderKind::Write),
-            (format!("{PLAIN}__lock__0000000042"), Framework::Kazoo, ContenderKind::Lock),
-            (format!("{PLAIN}__rlock__0000000042"), Framework::Kazoo, ContenderKind::Read),
-            (format!("{DASHED}-lock-0000000042"), Framework::ZooKeeper, ContenderKind::Lock),
-            ("x-72057594037927936-0000000042".to_owned(), Framework::ZooKeeper, ContenderKind::Lock),
+            (format!("_c_{DASHED}-lock-0000000042"), RecipeLibrary::Curator, ContenderKind::Lock),
+            (format!("_c_{DASHED}-latch-0000000042"), RecipeLibrary::Curator, ContenderKind::Lead),
+            (format!("_c_{DASHED}-lease-0000000042"), RecipeLibrary::Curator, ContenderKind::Lease),
+            (format!("_c_{DASHED}-__READ__0000000042"), RecipeLibrary::Curator, ContenderKind::Read),
+            (format!("_c_{DASHED}-__WRIT__0000000042"), RecipeLibrary::Curator, ContenderKind::Write),
+            (format!("{PLAIN}__lock__0000000042"), RecipeLibrary::Kazoo, ContenderKind::Lock),
+            (format!("{PLAIN}__rlock__0000000042"), RecipeLibrary::Kazoo, ContenderKind::Read),
+            (format!("{DASHED}-lock-0000000042"), RecipeLibrary::ZooKeeper, ContenderKind::Lock),
+            ("x-72057594037927936-0000000042".to_owned(), RecipeLibrary::ZooKeeper, ContenderKind::Lock),
         ];
         for (name, framework, kind) in table {
             assert_eq!(
@@ -156,12 +156,12 @@ mod tests {
     #[test]
     fn parses_item_names_of_each_framework() {
         let table = [
-            ("queue-0000000001", Some(Framework::Curator)),
-            ("queue-|7|0000000001", Some(Framework::Curator)),
-            ("qn-0000000001", Some(Framework::ZooKeeper)),
-            ("entry-100-0000000001", Some(Framework::Kazoo)),
+            ("queue-0000000001", Some(RecipeLibrary::Curator)),
+            ("queue-|7|0000000001", Some(RecipeLibrary::Curator)),
+            ("qn-0000000001", Some(RecipeLibrary::ZooKeeper)),
+            ("entry-100-0000000001", Some(RecipeLibrary::Kazoo)),
             ("entry-1-0000000001", None),
-            ("item-100000000-000000000000||0000000001", Some(Framework::Menagerie)),
+            ("item-100000000-000000000000||0000000001", Some(RecipeLibrary::Menagerie)),
             ("item-0000000001", None),
             ("queue-x", None),
             ("qn-1", None),

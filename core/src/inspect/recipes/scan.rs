@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{
-    ChildZnode, Framework, Recipe, RecipeRole, assign_roles, detect_by_contents, detect_by_names, is_item,
+    ChildZnode, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents, detect_by_names, is_item,
     lacks_position,
 };
 use crate::wire::{Stat, path};
 
 /// A queue in Menagerie's own layout.
-const MENAGERIE_QUEUE: Recipe = Recipe::Queue(Framework::Menagerie);
+const MENAGERIE_QUEUE: RecipeKind = RecipeKind::Queue(RecipeLibrary::Menagerie);
 
 /// A source of znodes for recipe detection.
 #[expect(async_fn_in_trait, reason = "the trait is internal, and no caller needs a `Send` bound")]
@@ -36,7 +36,7 @@ pub struct RecipeEntry {
 /// A recipe that was detected at a path, with its entries.
 pub struct DetectedRecipe {
     pub path: String,
-    pub recipe: Recipe,
+    pub recipe: RecipeKind,
     pub entries: Vec<RecipeEntry>,
     /// Number of entries omitted because of `max_entries`.
     pub more: usize,
@@ -62,10 +62,11 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             Some(recipe) => return self.read_recipe(root, recipe, &names, &data).await.map(Some),
             None => {}
         }
-        // A queue that has had no consumer yet has only its item znode, and no lock znode.
-        let kazoo_queue = Recipe::Queue(Framework::Kazoo);
+        // A queue that has had no consumer yet has only the child that holds its items, and lacks the child for
+        // consumer locks. Detect such a queue by its item names.
+        let kazoo_queue = RecipeKind::Queue(RecipeLibrary::Kazoo);
         for (directory, items, recipe) in
-            [("items", MENAGERIE_QUEUE, MENAGERIE_QUEUE), ("entries", kazoo_queue, Recipe::LockingQueue)]
+            [("items", MENAGERIE_QUEUE, MENAGERIE_QUEUE), ("entries", kazoo_queue, RecipeKind::LockingQueue)]
         {
             if names.iter().any(|name| name == directory) {
                 let found = self.names(&path::join(root, directory)).await?;
@@ -87,19 +88,19 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     async fn read_recipe(
         &self,
         root: &str,
-        recipe: Recipe,
+        recipe: RecipeKind,
         names: &[String],
         data: &[u8],
     ) -> Result<DetectedRecipe, Z::Error> {
         let below = |name: &str| path::join(root, name);
         let roles: Vec<(RecipeRole, String)> = match recipe {
-            Recipe::Semaphore => self.semaphore(root).await?,
-            Recipe::LockingQueue => self.queue(&below("entries"), &below("taken")).await?,
+            RecipeKind::Semaphore => self.semaphore(root).await?,
+            RecipeKind::LockingQueue => self.queue(&below("entries"), &below("taken")).await?,
             MENAGERIE_QUEUE => self.queue(&below("items"), &below("locks")).await?,
             // `<queue>-locks` is the default lock path of Menagerie's consumers.
-            Recipe::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
-            Recipe::MasterWorker => self.master_worker(root, names).await?,
-            Recipe::DoubleBarrier => {
+            RecipeKind::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
+            RecipeKind::MasterWorker => self.master_worker(root, names).await?,
+            RecipeKind::DoubleBarrier => {
                 names.iter().filter(|name| *name != "ready").map(|name| (RecipeRole::Member, below(name))).collect()
             }
             _ => self.contenders(recipe, root, names).await?,
@@ -107,12 +108,12 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         let more = roles.len().saturating_sub(self.max_entries);
         let mut entries = self.entries(roles).await?;
         match recipe {
-            Recipe::Semaphore => mark_waiting_leases(&mut entries, permits(data)),
-            Recipe::MasterWorker => {
+            RecipeKind::Semaphore => mark_waiting_leases(&mut entries, permits(data)),
+            RecipeKind::MasterWorker => {
                 for entry in
                     entries.iter_mut().filter(|entry| entry.role == RecipeRole::Waits && entry.stat.num_children > 0)
                 {
-                    // A task znode with a child has its status, so the task is done.
+                    // A finished task's status is stored in a child of the task znode.
                     entry.role = RecipeRole::Done;
                 }
             }
@@ -124,8 +125,8 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     /// Lists a semaphore's leases, all provisionally marked as held, followed by its waiting contenders.
     async fn semaphore(&self, root: &str) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
         let (leases, locks) = (path::join(root, "leases"), path::join(root, "locks"));
-        let held = self.contenders(Recipe::Semaphore, &leases, &self.names(&leases).await?).await?;
-        let waiting = self.contenders(Recipe::Semaphore, &locks, &self.names(&locks).await?).await?;
+        let held = self.contenders(RecipeKind::Semaphore, &leases, &self.names(&leases).await?).await?;
+        let waiting = self.contenders(RecipeKind::Semaphore, &locks, &self.names(&locks).await?).await?;
         let held = held.into_iter().map(|(_, path)| (RecipeRole::Holds, path));
         Ok(held.chain(waiting.into_iter().map(|(_, path)| (RecipeRole::Waits, path))).collect())
     }
@@ -133,7 +134,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     /// Returns the role and path of each contender under `directory`, in queue order.
     async fn contenders(
         &self,
-        recipe: Recipe,
+        recipe: RecipeKind,
         directory: &str,
         names: &[String],
     ) -> Result<Vec<(RecipeRole, String)>, Z::Error> {

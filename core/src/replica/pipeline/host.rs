@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::pending::PendingRequest;
-use crate::replica::read::Caller;
+use super::pending::PipelinedRequest;
+use crate::replica::read::ReadContext;
 use crate::wire::{Id, OpCode, Zxid};
 
 /// A message from the replica to one connection. Frames include their length prefix.
 #[derive(Clone, Debug)]
-pub enum Message {
+pub enum ReplicaMessage {
     /// One watch event frame.
     Event(Bytes),
-    /// Replies to the oldest forwarded requests.
+    /// Replies to the oldest dispatched requests.
     Replies {
         /// One frame per request.
         frames: Bytes,
@@ -24,11 +24,11 @@ pub enum Message {
     Abort,
 }
 
-/// The throttle's decision on a write that is next to be forwarded.
+/// The throttle's decision on the next write to be dispatched to the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// Forward the write to the replica.
-    Forward,
+pub enum WriteAdmission {
+    /// Dispatch the write to the replica.
+    Dispatch,
     /// Keep the write queued, and ask again in a later iteration.
     Wait,
     /// Reject the write with `THROTTLEDOP`, in request order.
@@ -40,8 +40,8 @@ pub enum Admission {
 /// A past ordering bug that the simulator re-enables, to prove that it would find the bug.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlantedBug {
-    /// In a pipelined `set`, `get`, `set`, the second write is forwarded while the read stays behind.
+pub enum PipelineBug {
+    /// In a pipelined `set`, `get`, `set`, the second write is dispatched while the read stays behind.
     ReadSeesLaterWrite,
     /// A read is served as soon as the write ahead of it is answered, before the watch events queued behind that reply.
     ReadOvertakesEvent,
@@ -53,14 +53,14 @@ pub enum PlantedBug {
 ///
 /// No method may block, because the pipeline may hold the tree's read lock. The defaults describe a host without
 /// throttles or statistics.
-pub trait Host {
+pub trait PipelineHost {
     /// Host state that lives as long as one pending request, such as a throttle permit.
     type Tag;
 
     /// Returns the connection, session and identities that reads are served for.
-    fn caller(&self) -> Caller<'_>;
+    fn caller(&self) -> ReadContext<'_>;
 
-    /// Returns the client's identities, which accompany every forwarded request.
+    /// Returns the client's identities, which accompany every dispatched request.
     fn ids(&self) -> &Arc<[Id]>;
 
     /// Returns the number of bytes that the identities add to each request.
@@ -69,7 +69,7 @@ pub trait Host {
     }
 
     /// Takes the oldest queued message from the replica.
-    fn next_message(&mut self) -> Option<Message>;
+    fn next_message(&mut self) -> Option<ReplicaMessage>;
 
     /// Returns true if no message is queued and none has ever been dropped.
     fn is_drained(&self) -> bool;
@@ -79,13 +79,14 @@ pub trait Host {
     /// The host may replace `body` with a copy, so that the request does not keep a large receive buffer alive.
     fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::Tag;
 
-    /// Decides whether a write of `bytes` bytes may be forwarded now.
-    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> Admission {
-        Admission::Forward
+    /// Decides whether a write of `bytes` bytes may be dispatched now.
+    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> WriteAdmission {
+        WriteAdmission::Dispatch
     }
 
-    /// Returns false if reads must stay local, because the message queue has no room for their replies.
-    fn may_forward_reads(&self) -> bool {
+    /// Returns false if the connection must serve reads itself, because its message queue has no room for replies from
+    /// the replica.
+    fn may_dispatch_reads(&self) -> bool {
         true
     }
 
@@ -98,9 +99,9 @@ pub trait Host {
     fn on_event(&mut self) {}
 
     /// Called after the replica's reply to `request` is added to the output.
-    fn on_reply(&mut self, _request: PendingRequest<Self::Tag>, _frame: &[u8]) {}
+    fn on_reply(&mut self, _request: PipelinedRequest<Self::Tag>, _frame: &[u8]) {}
 
-    /// Called after the last [`Host::on_reply`] of a batch.
+    /// Called after the last [`PipelineHost::on_reply`] of a batch.
     fn on_replies_end(&mut self, _session_ended: bool) {}
 
     /// Called after a read is served locally. `frames` holds the reply, preceded by any events that `setWatches`
@@ -116,7 +117,7 @@ pub trait Host {
     /// Returns the bug to re-enable. Only the simulator overrides this method. For the server's host it is a constant
     /// `None`, so no setting can enable a bug and the compiler removes the faulty branches.
     #[doc(hidden)]
-    fn planted_bug(&self) -> Option<PlantedBug> {
+    fn planted_bug(&self) -> Option<PipelineBug> {
         None
     }
 }

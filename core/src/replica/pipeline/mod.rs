@@ -1,20 +1,20 @@
 //! Request ordering for one client connection, without I/O.
 //!
-//! [`RequestPipeline`] takes request frames from the client and [`Message`]s from the replica. It produces bytes for
-//! the client and [`Request`]s for the replica, and guarantees that:
+//! [`RequestPipeline`] takes request frames from the client and [`ReplicaMessage`]s from the replica. It produces bytes
+//! for the client and [`ReplicaRequest`]s for the replica, and guarantees that:
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
 //! - a read sees every earlier write of its connection, and no later one;
 //! - a watch event leaves before any reply that shows the change;
 //! - no request behind an unknown opcode or a closed session is executed.
 //!
-//! Reads are served locally from the shared tree, and all other requests go to the replica. A read behind a write waits
-//! for the reply to that write. If a second write follows, the read is forwarded too, and the replica answers it
-//! between the two. A read whose reply may be large is never forwarded, so the writes behind it wait.
+//! Reads are served locally from the shared tree, and writes are *dispatched* to the replica. A read behind a write
+//! waits for the reply to that write. If a second write follows, the read is dispatched too, and the replica answers it
+//! between the two. A read whose reply may be large is never dispatched, so the writes behind it wait.
 //!
-//! The server's connection task and the simulator both drive this code, each through its own [`Host`]. One *iteration*
-//! creates a [`TreeView`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`] for each received
-//! frame, drops the view, and then sends the output and the forwarded requests.
+//! The server's connection task and the simulator both drive this code, each through its own [`PipelineHost`]. One
+//! *iteration* creates a [`LazyTreeGuard`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`] for
+//! each received frame, drops that guard, and then sends the output and the dispatched requests.
 
 mod host;
 mod pending;
@@ -26,18 +26,18 @@ use std::sync::{Arc, RwLockReadGuard};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-pub use host::{Admission, Host, Message, PlantedBug};
-pub use pending::PendingRequest;
+pub use host::{PipelineBug, PipelineHost, ReplicaMessage, WriteAdmission};
+pub use pending::PipelinedRequest;
 
 use super::read;
 use super::reply::put_reply;
-use super::request::{Request, RequestRoute, route};
-use super::shared::SharedState;
+use super::request::{ReplicaRequest, RequestRoute, route};
+use super::shared::SharedReplicaState;
 use crate::state::tree::DataTree;
 use crate::wire::jute::Decode;
 use crate::wire::proto::RequestHeader;
 use crate::wire::{ErrorCode, OpCode, Zxid, frame};
-use pending::{PendingRequests, RequestState};
+use pending::{PipelineQueue, RequestState};
 
 /// Output size at which an iteration stops producing replies. A few small requests can ask for a lot of data.
 const MAX_OUTPUT_BYTES: usize = 256 * 1024;
@@ -48,17 +48,17 @@ pub(crate) const REQUEST_HEADER_BYTES: usize = 8;
 ///
 /// A connection that only writes never takes the lock, so it never waits for the replica to apply transactions.
 #[derive(Debug)]
-pub struct TreeView<'a> {
-    shared: &'a SharedState,
+pub struct LazyTreeGuard<'a> {
+    shared: &'a SharedReplicaState,
     tree: Option<RwLockReadGuard<'a, DataTree>>,
     /// True once the output holds every message that was queued before the lock was taken.
     is_caught_up: bool,
 }
 
-impl<'a> TreeView<'a> {
-    /// Creates a view without taking the lock.
-    pub fn new(shared: &'a SharedState) -> Self {
-        TreeView { shared, tree: None, is_caught_up: false }
+impl<'a> LazyTreeGuard<'a> {
+    /// Creates the guard without taking the lock.
+    pub fn new(shared: &'a SharedReplicaState) -> Self {
+        LazyTreeGuard { shared, tree: None, is_caught_up: false }
     }
 
     fn tree(&mut self) -> &DataTree {
@@ -70,8 +70,8 @@ impl<'a> TreeView<'a> {
 /// Outcome of [`RequestPipeline::submit`].
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Submission {
-    /// The request was answered, queued or forwarded.
+pub enum SubmitOutcome {
+    /// The request was answered, queued or dispatched.
     Accepted,
     /// An `auth` request, with its xid and body. The caller must answer it.
     Auth(i32, Bytes),
@@ -85,14 +85,14 @@ pub enum Submission {
     MissingHeader,
 }
 
-/// Orders the requests, replies and watch events of one client connection. `T` is the host's [`Host::Tag`].
+/// Orders the requests, replies and watch events of one client connection. `T` is the host's [`PipelineHost::Tag`].
 #[derive(Debug)]
 pub struct RequestPipeline<T> {
-    pending: PendingRequests<T>,
+    pending: PipelineQueue<T>,
     /// Framed replies and events that are ready for the client.
     output: BytesMut,
     /// Requests that are ready for the replica.
-    forwarded: Vec<Request>,
+    dispatched: Vec<ReplicaRequest>,
     is_closing: bool,
     /// True if this iteration has served a read that walks a subtree. This ends the iteration, to release the tree.
     has_walked_subtree: bool,
@@ -104,104 +104,114 @@ impl<T> RequestPipeline<T> {
     /// Creates an empty pipeline. It adds its pending requests, except pings, to the server-wide `outstanding` count.
     pub fn new(outstanding: Arc<AtomicUsize>) -> Self {
         RequestPipeline {
-            pending: PendingRequests::new(outstanding),
+            pending: PipelineQueue::new(outstanding),
             output: BytesMut::new(),
-            forwarded: Vec::new(),
+            dispatched: Vec::new(),
             is_closing: false,
             has_walked_subtree: false,
             is_active: false,
         }
     }
 
-    /// Starts an iteration: drains the replica's messages, then serves or forwards the requests that they unblock.
-    pub fn advance(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) {
+    /// Starts an iteration: drains the replica's messages, then serves or dispatches the requests that they unblock.
+    pub fn advance(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         self.has_walked_subtree = false;
         self.drain_messages(host, view);
         self.serve_pending(host, view);
     }
 
     /// Handles one request frame, without its length prefix. Call this only while [`Self::can_submit`] is true.
-    pub fn submit(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>, frame: Bytes) -> Submission {
+    pub fn submit(
+        &mut self,
+        host: &mut impl PipelineHost<Tag = T>,
+        view: &mut LazyTreeGuard<'_>,
+        frame: Bytes,
+    ) -> SubmitOutcome {
         let Ok(RequestHeader { xid, op: code }) = RequestHeader::from_bytes(&frame) else {
             self.is_closing = true;
-            return Submission::MissingHeader;
+            return SubmitOutcome::MissingHeader;
         };
         let (frame_bytes, mut body) = (frame.len(), frame);
         body.advance(REQUEST_HEADER_BYTES);
         let (route, op) = route(code);
         self.is_active = op != Some(OpCode::Ping);
-        let (state, submission) = match (route, op) {
-            (RequestRoute::Auth, Some(OpCode::Sasl)) => return Submission::Sasl(xid, body),
-            (RequestRoute::Auth, _) => return Submission::Auth(xid, body),
-            _ if !host.caller().auth.has_required_auth(host.ids()) => return Submission::Unauthenticated(xid),
+        let (state, outcome) = match (route, op) {
+            (RequestRoute::Auth, Some(OpCode::Sasl)) => return SubmitOutcome::Sasl(xid, body),
+            (RequestRoute::Auth, _) => return SubmitOutcome::Auth(xid, body),
+            _ if !host.caller().auth.has_required_auth(host.ids()) => return SubmitOutcome::Unauthenticated(xid),
             (RequestRoute::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
                 self.serve_read(host, view, xid, op, &body, None);
-                return Submission::Accepted;
+                return SubmitOutcome::Accepted;
             }
-            (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, Submission::Accepted),
-            (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, Submission::Accepted),
-            _ if self.pending.is_empty() || host.planted_bug() == Some(PlantedBug::UnknownOpcodeOvertakes) => {
+            (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, SubmitOutcome::Accepted),
+            (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, SubmitOutcome::Accepted),
+            _ if self.pending.is_empty() || host.planted_bug() == Some(PipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
-                return Submission::UnknownOpcode(code);
+                return SubmitOutcome::UnknownOpcode(code);
             }
-            _ => (RequestState::UnknownOpcode, Submission::UnknownOpcode(code)),
+            _ => (RequestState::UnknownOpcode, SubmitOutcome::UnknownOpcode(code)),
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
-        self.pending.push(PendingRequest { xid, op, bytes: frame_bytes + host.ids_bytes(), tag, body, state });
-        if self.forward_ready(host, view) {
+        self.pending.push(PipelinedRequest { xid, op, bytes: frame_bytes + host.ids_bytes(), tag, body, state });
+        if self.dispatch_ready(host, view) {
             self.serve_pending(host, view);
         }
-        submission
+        outcome
     }
 
     /// Moves the replica's queued messages to the output, until the queue is empty or the iteration must yield.
     ///
     /// Call this before closing a connection, too. The replica can answer a request, such as a `reconfig` that changes
     /// this server's role, and close the connection in the same step.
-    pub fn drain_messages(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) {
+    pub fn drain_messages(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         while !self.must_yield()
             && let Some(message) = host.next_message()
         {
             self.is_active = true;
             match message {
-                Message::Event(frame) => {
+                ReplicaMessage::Event(frame) => {
                     self.output.extend_from_slice(&frame);
                     host.on_event();
                 }
-                Message::Replies { frames, close } => {
+                ReplicaMessage::Replies { frames, close } => {
                     self.is_closing |= close;
-                    if host.planted_bug() == Some(PlantedBug::ReadSeesLaterWrite) {
+                    if host.planted_bug() == Some(PipelineBug::ReadSeesLaterWrite) {
                         self.complete_with_withheld_reads(host, view, &frames);
                     } else {
                         self.complete(host, &frames);
                     }
                     host.on_replies_end(close);
-                    if host.planted_bug() == Some(PlantedBug::ReadOvertakesEvent) {
+                    if host.planted_bug() == Some(PipelineBug::ReadOvertakesEvent) {
                         view.is_caught_up = true;
                         self.serve_local(host, view);
                         view.is_caught_up = false;
                     }
                 }
-                Message::Abort => self.is_closing = true,
+                ReplicaMessage::Abort => self.is_closing = true,
             }
         }
     }
 
-    /// Outputs a batch of the replica's replies, and removes one forwarded request for each.
-    fn complete(&mut self, host: &mut impl Host<Tag = T>, frames: &[u8]) {
+    /// Outputs a batch of the replica's replies, and removes one dispatched request for each.
+    fn complete(&mut self, host: &mut impl PipelineHost<Tag = T>, frames: &[u8]) {
         self.output.extend_from_slice(frames);
         for frame in frame::split(frames) {
-            let Some(request) = self.pending.pop_if(|request| request.state.is_forwarded()) else { return };
+            let Some(request) = self.pending.pop_if(|request| request.state.is_dispatched()) else { return };
             host.on_reply(request, frame);
         }
     }
 
-    /// Replaces [`Self::complete`] under [`PlantedBug::ReadSeesLaterWrite`], which withholds reads from the replica.
+    /// Replaces [`Self::complete`] under [`PipelineBug::ReadSeesLaterWrite`], which withholds reads from the replica.
     /// Serves these reads in reply order, from a tree that already contains the write behind them.
-    fn complete_with_withheld_reads(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>, frames: &[u8]) {
+    fn complete_with_withheld_reads(
+        &mut self,
+        host: &mut impl PipelineHost<Tag = T>,
+        view: &mut LazyTreeGuard<'_>,
+        frames: &[u8],
+    ) {
         for frame in frame::split(frames) {
-            while let Some(PendingRequest { xid, op: Some(op), body, .. }) =
-                self.pending.pop_if(|request| request.state.is_forwarded_read())
+            while let Some(PipelinedRequest { xid, op: Some(op), body, .. }) =
+                self.pending.pop_if(|request| request.state.is_dispatched_read())
             {
                 self.serve_read(host, view, xid, op, &body, None);
             }
@@ -213,7 +223,7 @@ impl<T> RequestPipeline<T> {
     ///
     /// The replica queues a watch event before it releases the write lock. Draining after taking the read lock
     /// therefore puts the event of every visible change ahead of the read's reply.
-    fn catch_up(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) -> bool {
+    fn catch_up(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
         if !view.is_caught_up {
             view.tree();
             self.drain_messages(host, view);
@@ -222,17 +232,17 @@ impl<T> RequestPipeline<T> {
         view.is_caught_up && !self.must_yield()
     }
 
-    /// Serves and forwards pending requests until none can make progress.
-    fn serve_pending(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) {
+    /// Serves and dispatches pending requests until none can make progress.
+    fn serve_pending(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         self.serve_local(host, view);
         // A throttled write is answered locally, which may unblock the next write.
-        while !self.is_closing && self.forward_ready(host, view) {
+        while !self.is_closing && self.dispatch_ready(host, view) {
             self.serve_local(host, view);
         }
     }
 
     /// Answers the requests at the head of the queue that do not need the replica.
-    fn serve_local(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) {
+    fn serve_local(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         while !self.is_closing
             && self.pending.is_head_local()
             && self.catch_up(host, view)
@@ -251,25 +261,26 @@ impl<T> RequestPipeline<T> {
         }
     }
 
-    /// Forwards queued writes, and the reads ahead of them, until a write is not admitted or a read has to stay local.
+    /// Dispatches queued writes, and the reads ahead of them, until a write is not admitted or a read has to stay
+    /// local.
     ///
     /// Returns true if it stopped at a throttled write, which [`Self::serve_local`] must answer.
-    fn forward_ready(&mut self, host: &mut impl Host<Tag = T>, view: &mut TreeView<'_>) -> bool {
-        while let Some(request) = self.pending.next_to_forward() {
+    fn dispatch_ready(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
+        while let Some(request) = self.pending.next_to_dispatch() {
             let Some(op) = request.op else { return false };
             let state = match request.state {
                 RequestState::QueuedWrite => match host.admit(op, request.bytes, &mut request.tag) {
-                    Admission::Forward => RequestState::ForwardedWrite,
-                    Admission::Throttle => RequestState::Throttled,
-                    Admission::Wait => return false,
-                    Admission::Close => {
+                    WriteAdmission::Dispatch => RequestState::DispatchedWrite,
+                    WriteAdmission::Throttle => RequestState::Throttled,
+                    WriteAdmission::Wait => return false,
+                    WriteAdmission::Close => {
                         self.is_closing = true;
                         return false;
                     }
                 },
-                RequestState::QueuedRead if host.may_forward_reads() => {
+                RequestState::QueuedRead if host.may_dispatch_reads() => {
                     let reply_bytes = read::estimate_reply_bytes(view.tree(), op, &request.body);
-                    let Some(state) = reply_bytes.and_then(|bytes| self.pending.forwarded_read(bytes)) else {
+                    let Some(state) = reply_bytes.and_then(|bytes| self.pending.dispatched_read_state(bytes)) else {
                         return false;
                     };
                     state
@@ -280,20 +291,20 @@ impl<T> RequestPipeline<T> {
             if state == RequestState::Throttled {
                 return true;
             }
-            if host.planted_bug() == Some(PlantedBug::ReadSeesLaterWrite) && state.is_forwarded_read() {
+            if host.planted_bug() == Some(PipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {
                 continue;
             }
-            let read::Caller { conn, session, .. } = host.caller();
+            let read::ReadContext { conn, session, .. } = host.caller();
             let (xid, body) = (request.xid, std::mem::take(&mut request.body));
-            self.forwarded.push(Request { conn, session, ids: Arc::clone(host.ids()), xid, op, body });
+            self.dispatched.push(ReplicaRequest { conn, session, ids: Arc::clone(host.ids()), xid, op, body });
         }
         false
     }
 
     fn serve_read(
         &mut self,
-        host: &mut impl Host<Tag = T>,
-        view: &mut TreeView<'_>,
+        host: &mut impl PipelineHost<Tag = T>,
+        view: &mut LazyTreeGuard<'_>,
         xid: i32,
         op: OpCode,
         body: &Bytes,
@@ -309,7 +320,7 @@ impl<T> RequestPipeline<T> {
         host.on_read(xid, op, tree.last_zxid(), self.output.get(start..).unwrap_or_default(), tag);
     }
 
-    fn reject_unknown(&mut self, host: &mut impl Host<Tag = T>, xid: i32) {
+    fn reject_unknown(&mut self, host: &mut impl PipelineHost<Tag = T>, xid: i32) {
         self.reply(host, xid, Zxid(-1), ErrorCode::Unimplemented, |_| {});
         self.is_closing = true;
     }
@@ -317,7 +328,7 @@ impl<T> RequestPipeline<T> {
     /// Appends a reply to the output immediately, ahead of the replies to all pending requests.
     pub fn reply(
         &mut self,
-        host: &mut impl Host<Tag = T>,
+        host: &mut impl PipelineHost<Tag = T>,
         xid: i32,
         zxid: Zxid,
         code: ErrorCode,
@@ -333,8 +344,8 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Takes the requests that the caller must pass to the replica, in order.
-    pub fn take_forwarded(&mut self) -> Vec<Request> {
-        std::mem::take(&mut self.forwarded)
+    pub fn take_dispatched(&mut self) -> Vec<ReplicaRequest> {
+        std::mem::take(&mut self.dispatched)
     }
 
     /// Stops serving requests. The caller sends the remaining output and then closes the connection.
@@ -355,12 +366,12 @@ impl<T> RequestPipeline<T> {
     /// Returns true if backpressure applies: this connection has too much pending, or the server is overloaded.
     ///
     /// A connection with no pending request is never throttled.
-    pub fn is_backpressured(&self, host: &impl Host<Tag = T>) -> bool {
+    pub fn is_backpressured(&self, host: &impl PipelineHost<Tag = T>) -> bool {
         self.pending.is_full() || (!self.pending.is_empty() && host.is_overloaded())
     }
 
     /// Returns true if this iteration can take another request.
-    pub fn can_submit(&self, host: &impl Host<Tag = T>) -> bool {
+    pub fn can_submit(&self, host: &impl PipelineHost<Tag = T>) -> bool {
         !self.is_closing && !self.must_yield() && !self.is_backpressured(host)
     }
 
@@ -379,12 +390,12 @@ impl<T> RequestPipeline<T> {
         self.pending.bytes()
     }
 
-    /// Returns the number of writes that have not been forwarded yet.
+    /// Returns the number of writes that have not been dispatched yet.
     pub fn queued_writes(&self) -> usize {
         self.pending.queued_writes()
     }
 
-    /// Returns the tags of the requests that were forwarded and have not been answered.
+    /// Returns the tags of the requests that were dispatched and have not been answered.
     pub fn in_flight(&self) -> impl Iterator<Item = &T> {
         self.pending.in_flight().map(|request| &request.tag)
     }

@@ -12,17 +12,17 @@ use crate::wire::OpCode;
 const MAX_PENDING_REQUESTS: usize = 1024;
 /// Total size of pending requests at which backpressure starts. The last request may exceed it.
 const MAX_PENDING_BYTES: usize = 4 << 20;
-/// Budget for the estimated reply sizes of all forwarded reads of one connection.
+/// Budget for the estimated reply sizes of all dispatched reads of one connection.
 const READ_BUDGET_BYTES: usize = 256 << 10;
-/// Minimum share of the budget for one forwarded read, which limits a connection to twelve of them. Concurrent writes
+/// Minimum share of the budget for one dispatched read, which limits a connection to twelve of them. Concurrent writes
 /// can grow each reply to a megabyte, and together the replies must still fit into the connection's message queue.
 const MIN_READ_CHARGE_BYTES: usize = 20 << 10;
-/// No read is forwarded while a request above this size is pending, because the read may return that request's data.
+/// No read is dispatched while a request above this size is pending, because the read may return that request's data.
 const LARGE_REQUEST_BYTES: usize = 12 << 10;
 
 /// A request that has been received and not yet answered.
 #[derive(Debug)]
-pub struct PendingRequest<T> {
+pub struct PipelinedRequest<T> {
     /// The client's request id.
     pub xid: i32,
     /// The opcode, or `None` if the protocol does not define it.
@@ -31,12 +31,12 @@ pub struct PendingRequest<T> {
     pub tag: T,
     /// The number of bytes that this request counts for in the queue's limit.
     pub(super) bytes: usize,
-    /// The record after the header. Empty once the request is forwarded.
+    /// The record after the header. Empty once the request is dispatched.
     pub(super) body: Bytes,
     pub(super) state: RequestState,
 }
 
-impl<T> PendingRequest<T> {
+impl<T> PipelinedRequest<T> {
     /// Returns this request's contribution to the server-wide outstanding count. Pings are only heartbeats and count 0.
     fn weight(&self) -> usize {
         usize::from(self.op != Some(OpCode::Ping))
@@ -44,16 +44,19 @@ impl<T> PendingRequest<T> {
 }
 
 /// The stage of a pending request. Here, `sync` and `closeSession` count as writes.
+///
+/// A *dispatched* request has been passed from the connection to this server's replica, which answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestState {
     /// A read that waits for earlier requests to be answered.
     QueuedRead,
-    /// A write that waits for the throttle, or behind a read that cannot be forwarded.
+    /// A write that has not been passed to the replica yet. It waits for the throttle to admit it, or for an earlier
+    /// read that the connection must answer itself, such as one whose reply may be large.
     QueuedWrite,
     /// A read between two writes, which the replica will answer. Holds its share of the read budget.
-    ForwardedRead { charge_bytes: usize },
+    DispatchedRead { charge_bytes: usize },
     /// A write that the replica will answer.
-    ForwardedWrite,
+    DispatchedWrite,
     /// A write that gets `THROTTLEDOP` in request order.
     Throttled,
     /// A request that gets `UNIMPLEMENTED` in request order. Later requests are discarded.
@@ -61,12 +64,12 @@ pub(super) enum RequestState {
 }
 
 impl RequestState {
-    pub(super) fn is_forwarded(self) -> bool {
-        matches!(self, Self::ForwardedRead { .. } | Self::ForwardedWrite)
+    pub(super) fn is_dispatched(self) -> bool {
+        matches!(self, Self::DispatchedRead { .. } | Self::DispatchedWrite)
     }
 
-    pub(super) fn is_forwarded_read(self) -> bool {
-        matches!(self, Self::ForwardedRead { .. })
+    pub(super) fn is_dispatched_read(self) -> bool {
+        matches!(self, Self::DispatchedRead { .. })
     }
 
     /// Returns true if the pipeline answers the request itself when it reaches the head of the queue.
@@ -75,13 +78,13 @@ impl RequestState {
     }
 }
 
-/// One connection's unanswered requests, oldest first. The forwarded requests always form a prefix of the queue.
+/// One connection's unanswered requests, oldest first. The dispatched requests always form a prefix of the queue.
 #[derive(Debug)]
-pub(super) struct PendingRequests<T> {
-    entries: VecDeque<PendingRequest<T>>,
+pub(super) struct PipelineQueue<T> {
+    entries: VecDeque<PipelinedRequest<T>>,
     bytes: usize,
-    /// Length of the forwarded prefix.
-    forwarded: usize,
+    /// Length of the dispatched prefix.
+    dispatched: usize,
     queued_writes: usize,
     /// Number of entries above [`LARGE_REQUEST_BYTES`].
     large_requests: usize,
@@ -91,12 +94,12 @@ pub(super) struct PendingRequests<T> {
     outstanding: Arc<AtomicUsize>,
 }
 
-impl<T> PendingRequests<T> {
+impl<T> PipelineQueue<T> {
     pub(super) fn new(outstanding: Arc<AtomicUsize>) -> Self {
-        PendingRequests {
+        PipelineQueue {
             entries: VecDeque::new(),
             bytes: 0,
-            forwarded: 0,
+            dispatched: 0,
             queued_writes: 0,
             large_requests: 0,
             read_charge_bytes: 0,
@@ -104,9 +107,9 @@ impl<T> PendingRequests<T> {
         }
     }
 
-    /// Appends a request that has not been forwarded.
-    pub(super) fn push(&mut self, request: PendingRequest<T>) {
-        debug_assert!(!request.state.is_forwarded());
+    /// Appends a request that has not been dispatched.
+    pub(super) fn push(&mut self, request: PipelinedRequest<T>) {
+        debug_assert!(!request.state.is_dispatched());
         self.bytes += request.bytes;
         self.queued_writes += usize::from(request.state == RequestState::QueuedWrite);
         self.large_requests += usize::from(request.bytes > LARGE_REQUEST_BYTES);
@@ -115,13 +118,16 @@ impl<T> PendingRequests<T> {
     }
 
     /// Removes the oldest request if it matches `predicate`.
-    pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&PendingRequest<T>) -> bool) -> Option<PendingRequest<T>> {
+    pub(super) fn pop_if(
+        &mut self,
+        predicate: impl FnOnce(&PipelinedRequest<T>) -> bool,
+    ) -> Option<PipelinedRequest<T>> {
         let request = self.entries.pop_front_if(|request| predicate(request))?;
         self.bytes -= request.bytes;
         self.large_requests -= usize::from(request.bytes > LARGE_REQUEST_BYTES);
-        self.forwarded -= usize::from(request.state.is_forwarded());
+        self.dispatched -= usize::from(request.state.is_dispatched());
         self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
-        if let RequestState::ForwardedRead { charge_bytes } = request.state {
+        if let RequestState::DispatchedRead { charge_bytes } = request.state {
             self.read_charge_bytes -= charge_bytes;
         }
         self.outstanding.fetch_sub(request.weight(), Ordering::Relaxed);
@@ -133,34 +139,35 @@ impl<T> PendingRequests<T> {
         self.entries.front().is_some_and(|request| request.state.is_local())
     }
 
-    /// Returns the oldest request that has not been forwarded, or `None` if no write is waiting to be forwarded.
-    pub(super) fn next_to_forward(&mut self) -> Option<&mut PendingRequest<T>> {
-        if self.queued_writes == 0 { None } else { self.entries.get_mut(self.forwarded) }
+    /// Returns the oldest request that has not been dispatched, or `None` if no write is waiting to be dispatched.
+    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut PipelinedRequest<T>> {
+        if self.queued_writes == 0 { None } else { self.entries.get_mut(self.dispatched) }
     }
 
-    /// Changes the state of the request that [`Self::next_to_forward`] returned, and returns that request.
-    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut PendingRequest<T>> {
-        let request = self.entries.get_mut(self.forwarded)?;
+    /// Changes the state of the request that [`Self::next_to_dispatch`] returned, and returns that request.
+    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut PipelinedRequest<T>> {
+        let request = self.entries.get_mut(self.dispatched)?;
         self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
-        self.forwarded += usize::from(state.is_forwarded());
-        if let RequestState::ForwardedRead { charge_bytes } = state {
+        self.dispatched += usize::from(state.is_dispatched());
+        if let RequestState::DispatchedRead { charge_bytes } = state {
             self.read_charge_bytes += charge_bytes;
         }
         request.state = state;
         Some(request)
     }
 
-    /// Returns the forwarded state for a read with an estimated reply size, or `None` if the read must stay local.
-    /// A read at the head of the queue always stays local.
-    pub(super) fn forwarded_read(&self, reply_bytes: usize) -> Option<RequestState> {
+    /// Returns the `DispatchedRead` state for a read whose reply is estimated at `reply_bytes`, or `None` if the
+    /// connection must serve the read itself. That is always the case for a read at the head of the queue.
+    pub(super) fn dispatched_read_state(&self, reply_bytes: usize) -> Option<RequestState> {
         let charge_bytes = reply_bytes.max(MIN_READ_CHARGE_BYTES);
         let fits = self.read_charge_bytes + charge_bytes <= READ_BUDGET_BYTES;
-        (fits && self.large_requests == 0 && self.forwarded > 0).then_some(RequestState::ForwardedRead { charge_bytes })
+        (fits && self.large_requests == 0 && self.dispatched > 0)
+            .then_some(RequestState::DispatchedRead { charge_bytes })
     }
 
-    /// Returns the forwarded requests, oldest first.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = &PendingRequest<T>> {
-        self.entries.iter().take(self.forwarded)
+    /// Returns the dispatched requests, oldest first.
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &PipelinedRequest<T>> {
+        self.entries.iter().take(self.dispatched)
     }
 
     pub(super) fn queued_writes(&self) -> usize {
@@ -184,23 +191,23 @@ impl<T> PendingRequests<T> {
     }
 }
 
-impl<T> Drop for PendingRequests<T> {
+impl<T> Drop for PipelineQueue<T> {
     fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.entries.iter().map(PendingRequest::weight).sum(), Ordering::Relaxed);
+        self.outstanding.fetch_sub(self.entries.iter().map(PipelinedRequest::weight).sum(), Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::RequestState::{ForwardedRead, ForwardedWrite, QueuedRead, QueuedWrite};
+    use super::RequestState::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
     use super::*;
 
-    fn request(xid: i32, bytes: usize, state: RequestState) -> PendingRequest<()> {
-        PendingRequest { xid, op: Some(OpCode::SetData), tag: (), bytes, body: Bytes::new(), state }
+    fn request(xid: i32, bytes: usize, state: RequestState) -> PipelinedRequest<()> {
+        PipelinedRequest { xid, op: Some(OpCode::SetData), tag: (), bytes, body: Bytes::new(), state }
     }
 
-    fn push_forwarded(pending: &mut PendingRequests<()>, bytes: usize, state: RequestState) {
+    fn push_dispatched(pending: &mut PipelineQueue<()>, bytes: usize, state: RequestState) {
         pending.push(request(0, bytes, QueuedWrite));
         pending.set_next_state(state).unwrap();
     }
@@ -208,7 +215,7 @@ mod tests {
     #[test]
     fn queue_is_limited_by_count_and_by_bytes() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = PendingRequests::new(Arc::clone(&outstanding));
+        let mut pending = PipelineQueue::new(Arc::clone(&outstanding));
         for xid in 0..4 {
             assert!(!pending.is_full());
             pending.push(request(xid, 1 << 20, QueuedRead));
@@ -228,10 +235,10 @@ mod tests {
     #[test]
     fn pings_do_not_count_as_outstanding() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = PendingRequests::new(Arc::clone(&outstanding));
+        let mut pending = PipelineQueue::new(Arc::clone(&outstanding));
         pending.push(request(1, 0, QueuedWrite));
         for _ in 0..2 {
-            pending.push(PendingRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
+            pending.push(PipelinedRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
         }
         assert_eq!((pending.len(), outstanding.load(Ordering::Relaxed)), (3, 1));
         pending.pop_if(|_| true).unwrap();
@@ -241,33 +248,36 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_forwarded_in_order_up_to_the_last_queued_write() {
-        let mut pending = PendingRequests::new(Arc::default());
-        push_forwarded(&mut pending, 0, ForwardedWrite);
+    fn requests_are_dispatched_in_order_up_to_the_last_queued_write() {
+        let mut pending = PipelineQueue::new(Arc::default());
+        push_dispatched(&mut pending, 0, DispatchedWrite);
         pending.push(request(2, 0, QueuedRead));
-        assert!(pending.next_to_forward().is_none(), "a read with no write behind it stays local");
+        assert!(pending.next_to_dispatch().is_none(), "a read with no write behind it stays local");
         pending.push(request(3, 0, QueuedWrite));
         pending.push(request(4, 0, QueuedRead));
-        assert_eq!((pending.next_to_forward().unwrap().xid, pending.queued_writes()), (2, 1));
-        pending.set_next_state(ForwardedRead { charge_bytes: 0 }).unwrap();
-        assert_eq!(pending.next_to_forward().unwrap().xid, 3);
-        pending.set_next_state(ForwardedWrite).unwrap();
-        assert!(pending.next_to_forward().is_none() && pending.queued_writes() == 0);
-        assert!(!pending.is_head_local(), "the last read waits for the forwarded requests");
+        assert_eq!((pending.next_to_dispatch().unwrap().xid, pending.queued_writes()), (2, 1));
+        pending.set_next_state(DispatchedRead { charge_bytes: 0 }).unwrap();
+        assert_eq!(pending.next_to_dispatch().unwrap().xid, 3);
+        pending.set_next_state(DispatchedWrite).unwrap();
+        assert!(pending.next_to_dispatch().is_none() && pending.queued_writes() == 0);
+        assert!(!pending.is_head_local(), "the last read waits for the dispatched requests");
     }
 
     #[test]
-    fn reads_are_forwarded_only_within_budget_and_without_large_requests() {
-        let mut pending = PendingRequests::new(Arc::default());
-        assert!(pending.forwarded_read(1).is_none(), "a read at the head stays local");
-        push_forwarded(&mut pending, 0, ForwardedRead { charge_bytes: READ_BUDGET_BYTES - MIN_READ_CHARGE_BYTES });
-        assert!(pending.forwarded_read(1).is_some() && pending.forwarded_read(MIN_READ_CHARGE_BYTES + 1).is_none());
-        push_forwarded(&mut pending, LARGE_REQUEST_BYTES + 1, ForwardedWrite);
-        assert!(pending.forwarded_read(1).is_none());
+    fn reads_are_dispatched_only_within_budget_and_without_large_requests() {
+        let mut pending = PipelineQueue::new(Arc::default());
+        assert!(pending.dispatched_read_state(1).is_none(), "a read at the head stays local");
+        push_dispatched(&mut pending, 0, DispatchedRead { charge_bytes: READ_BUDGET_BYTES - MIN_READ_CHARGE_BYTES });
+        assert!(
+            pending.dispatched_read_state(1).is_some()
+                && pending.dispatched_read_state(MIN_READ_CHARGE_BYTES + 1).is_none()
+        );
+        push_dispatched(&mut pending, LARGE_REQUEST_BYTES + 1, DispatchedWrite);
+        assert!(pending.dispatched_read_state(1).is_none());
         pending.pop_if(|_| true).unwrap();
-        assert!(pending.forwarded_read(1).is_none());
-        push_forwarded(&mut pending, LARGE_REQUEST_BYTES, ForwardedWrite);
+        assert!(pending.dispatched_read_state(1).is_none());
+        push_dispatched(&mut pending, LARGE_REQUEST_BYTES, DispatchedWrite);
         pending.pop_if(|_| true).unwrap();
-        assert!(pending.forwarded_read(READ_BUDGET_BYTES).is_some());
+        assert!(pending.dispatched_read_state(READ_BUDGET_BYTES).is_some());
     }
 }

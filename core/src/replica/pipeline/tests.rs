@@ -8,27 +8,27 @@ use crate::replica::{ConnId, EventSink};
 use crate::state::auth::AuthConfig;
 use crate::wire::jute::Encode;
 use crate::wire::proto::ReplyHeader;
-use crate::wire::{Acl, EventKind, Id};
+use crate::wire::{Acl, Id, WatchEventType};
 
 #[derive(Default)]
-struct TestHost {
+struct TestPipelineHost {
     auth: AuthConfig,
     ids: Arc<[Id]>,
-    messages: VecDeque<Message>,
+    messages: VecDeque<ReplicaMessage>,
 }
 
-impl Host for TestHost {
+impl PipelineHost for TestPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> read::Caller<'_> {
-        read::Caller { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> read::ReadContext<'_> {
+        read::ReadContext { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
         &self.ids
     }
 
-    fn next_message(&mut self) -> Option<Message> {
+    fn next_message(&mut self) -> Option<ReplicaMessage> {
         self.messages.pop_front()
     }
 
@@ -42,14 +42,14 @@ impl Host for TestHost {
 struct NullSink;
 
 impl EventSink for NullSink {
-    fn deliver(&self, _: EventKind, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }
 
-fn setup() -> (RequestPipeline<()>, TestHost, SharedState) {
-    let shared = SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink));
-    (RequestPipeline::new(Arc::default()), TestHost::default(), shared)
+fn setup() -> (RequestPipeline<()>, TestPipelineHost, SharedReplicaState) {
+    let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink));
+    (RequestPipeline::new(Arc::default()), TestPipelineHost::default(), shared)
 }
 
 fn request(xid: i32, op: OpCode) -> Bytes {
@@ -67,35 +67,35 @@ fn output_xids(pipeline: &mut RequestPipeline<()>) -> Vec<i32> {
 
 /// Regression test: connections that only wrote still waited for the tree lock, which left one of two cores idle.
 #[test]
-fn writes_are_forwarded_without_locking_the_tree() {
+fn writes_are_dispatched_without_locking_the_tree() {
     let (mut pipeline, mut host, shared) = setup();
-    let mut view = TreeView::new(&shared);
+    let mut view = LazyTreeGuard::new(&shared);
     pipeline.advance(&mut host, &mut view);
-    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::SetData)), Submission::Accepted);
-    assert_eq!((pipeline.take_forwarded().len(), view.tree.is_some()), (1, false));
+    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::SetData)), SubmitOutcome::Accepted);
+    assert_eq!((pipeline.take_dispatched().len(), view.tree.is_some()), (1, false));
 }
 
 #[test]
 fn event_queued_just_before_the_tree_is_locked_precedes_the_read() {
     let (mut pipeline, mut host, shared) = setup();
-    let mut view = TreeView::new(&shared);
+    let mut view = LazyTreeGuard::new(&shared);
     pipeline.advance(&mut host, &mut view);
-    host.messages.push_back(Message::Event(reply_frame(-1)));
-    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), Submission::Accepted);
+    host.messages.push_back(ReplicaMessage::Event(reply_frame(-1)));
+    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), SubmitOutcome::Accepted);
     assert_eq!((output_xids(&mut pipeline), view.tree.is_some()), (vec![-1, 1], true));
 }
 
 #[test]
 fn unknown_opcode_is_rejected_in_order_and_later_requests_are_discarded() {
     let (mut pipeline, mut host, shared) = setup();
-    let mut view = TreeView::new(&shared);
+    let mut view = LazyTreeGuard::new(&shared);
     for (xid, op) in [(1, OpCode::SetData), (2, OpCode::Check), (3, OpCode::SetData), (4, OpCode::WhoAmI)] {
-        let submission = pipeline.submit(&mut host, &mut view, request(xid, op));
-        assert_eq!(submission == Submission::Accepted, op != OpCode::Check);
+        let outcome = pipeline.submit(&mut host, &mut view, request(xid, op));
+        assert_eq!(outcome == SubmitOutcome::Accepted, op != OpCode::Check);
     }
     assert!(pipeline.output().is_empty() && !pipeline.is_closing());
-    host.messages.push_back(Message::Replies { frames: reply_frame(1), close: false });
+    host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
     pipeline.advance(&mut host, &mut view);
-    assert_eq!((output_xids(&mut pipeline), pipeline.take_forwarded().len()), (vec![1, 2], 1));
+    assert_eq!((output_xids(&mut pipeline), pipeline.take_dispatched().len()), (vec![1, 2], 1));
     assert!(pipeline.is_closing());
 }

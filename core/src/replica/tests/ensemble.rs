@@ -1,14 +1,14 @@
 //! Tests with three replicas, instant message delivery and instant disk writes.
 
 use super::*;
-use crate::wire::quorum::{ForwardedRequest, Packet};
+use crate::wire::quorum::{ForwardedRequest, ZabPacket};
 use crate::zab::{DiskWrite, Epochs, LinkId, RecentLog};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
     /// The server ids of the learner and the leader on each link.
     links: BTreeMap<LinkId, (i64, i64)>,
-    pub(super) outputs: Vec<(i64, Output)>,
+    pub(super) outputs: Vec<(i64, ReplicaOutput)>,
     /// Whether COMMIT packets are dropped.
     drop_commits: bool,
     /// Whether removed servers echo every election notification, as if they agreed with the vote.
@@ -27,14 +27,15 @@ impl TestEnsemble {
         let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
             let recorded = RecordingSink::default();
-            let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(recorded.clone())));
+            let shared =
+                Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(recorded.clone())));
             let mut config = config(u8::try_from(id).unwrap());
             change(&mut config);
             let parse_reconfig: fn(&Bytes) -> _ = decode_reconfig;
             let parse_reconfig = config.reconfig_enabled.then_some(parse_reconfig);
-            let zab_config = zab::Config { parse_reconfig, ..zab::Config::new(id, text.parse().unwrap()) };
+            let zab_config = zab::ZabConfig { parse_reconfig, ..zab::ZabConfig::new(id, text.parse().unwrap()) };
             let log = RecentLog::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
-            let recovered = Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
+            let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
             let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
             (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
         };
@@ -49,7 +50,7 @@ impl TestEnsemble {
         };
         for id in [1, 2, 3] {
             for peer in [1, 2, 3].into_iter().filter(|peer| *peer != id) {
-                ensemble.zab_input(id, zab::Input::ElectionLinkUp { peer });
+                ensemble.zab_input(id, zab::ZabInput::ElectionLinkUp { peer });
             }
         }
         ensemble.run_until_idle();
@@ -59,7 +60,7 @@ impl TestEnsemble {
         ensemble
     }
 
-    pub(super) fn input(&mut self, id: i64, input: Input) {
+    pub(super) fn input(&mut self, id: i64, input: ReplicaInput) {
         let now = self.now;
         if let Some(member) = self.members.get_mut(&id) {
             member.now = now;
@@ -67,8 +68,8 @@ impl TestEnsemble {
         }
     }
 
-    pub(super) fn zab_input(&mut self, id: i64, input: zab::Input) {
-        self.input(id, Input::Zab(input));
+    pub(super) fn zab_input(&mut self, id: i64, input: zab::ZabInput) {
+        self.input(id, ReplicaInput::Zab(input));
     }
 
     pub(super) fn advance(&mut self, ms: u64) {
@@ -80,63 +81,65 @@ impl TestEnsemble {
             .map(|(id, _)| *id)
             .collect();
         for id in due {
-            self.input(id, Input::Tick);
+            self.input(id, ReplicaInput::Tick);
         }
         self.run_until_idle();
     }
 
     /// Performs the members' outputs until all of them are idle.
     pub(super) fn run_until_idle(&mut self) {
-        let mut quiet = 0;
-        while quiet < 3 {
-            quiet = 0;
+        let mut idle_members = 0;
+        while idle_members < 3 {
+            idle_members = 0;
             for id in [1, 2, 3] {
                 match self.members.get_mut(&id).and_then(|member| member.replica.poll_output()) {
                     Some(output) => self.perform(id, output),
-                    None => quiet += 1,
+                    None => idle_members += 1,
                 }
             }
             for member in self.members.values_mut().filter(|member| member.replica.has_runnable_backlog()) {
                 member.replica.run_pending();
-                quiet = 0;
+                idle_members = 0;
             }
         }
     }
 
-    fn perform(&mut self, id: i64, output: Output) {
+    fn perform(&mut self, id: i64, output: ReplicaOutput) {
         let other = |links: &BTreeMap<LinkId, (i64, i64)>, link: LinkId| {
-            links.get(&link).map(|(dialler, leader)| if id == *dialler { *leader } else { *dialler })
+            links.get(&link).map(|(learner, leader)| if id == *learner { *leader } else { *learner })
         };
         match output {
-            Output::Persist { ticket, write } => {
+            ReplicaOutput::Persist { seq, write } => {
                 let plain = !matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. });
                 assert!(plain, "unexpected TRUNC or SNAP: members start empty and never lag");
-                self.input(id, Input::Persisted { through: ticket });
+                self.input(id, ReplicaInput::Persisted { through: seq });
             }
-            Output::Zab(zab::Output::Notify { to, notification })
+            ReplicaOutput::Zab(zab::ZabOutput::Notify { to, notification })
                 if self.echo_votes && !self.members.contains_key(&to) =>
             {
-                self.zab_input(id, zab::Input::Notification { from: to, notification });
+                self.zab_input(id, zab::ZabInput::Notification { from: to, notification });
             }
-            Output::Zab(zab::Output::Notify { to, notification }) => {
-                self.zab_input(to, zab::Input::Notification { from: id, notification });
+            ReplicaOutput::Zab(zab::ZabOutput::Notify { to, notification }) => {
+                self.zab_input(to, zab::ZabInput::Notification { from: id, notification });
             }
-            Output::Zab(zab::Output::Connect { leader }) if self.members.contains_key(&leader) => {
+            ReplicaOutput::Zab(zab::ZabOutput::Connect { leader }) if self.members.contains_key(&leader) => {
                 let link = self.links.len() as LinkId + 1;
                 self.links.insert(link, (id, leader));
-                self.zab_input(leader, zab::Input::Accepted { link });
-                self.zab_input(id, zab::Input::Connected { link, leader });
+                self.zab_input(leader, zab::ZabInput::Accepted { link });
+                self.zab_input(id, zab::ZabInput::Connected { link, leader });
             }
-            Output::Zab(zab::Output::Connect { leader }) => self.zab_input(id, zab::Input::ConnectFailed { leader }),
-            Output::Zab(zab::Output::Send { packet: Packet::Commit { .. }, .. }) if self.drop_commits => {}
-            Output::Zab(zab::Output::Send { link, packet }) => {
+            ReplicaOutput::Zab(zab::ZabOutput::Connect { leader }) => {
+                self.zab_input(id, zab::ZabInput::ConnectFailed { leader });
+            }
+            ReplicaOutput::Zab(zab::ZabOutput::Send { packet: ZabPacket::Commit { .. }, .. }) if self.drop_commits => {}
+            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => {
                 if let Some(to) = other(&self.links, link) {
-                    self.zab_input(to, zab::Input::Packet { link, packet });
+                    self.zab_input(to, zab::ZabInput::Packet { link, packet });
                 }
             }
-            Output::Zab(zab::Output::Disconnect { link }) => {
+            ReplicaOutput::Zab(zab::ZabOutput::Disconnect { link }) => {
                 if let Some(to) = other(&self.links, link) {
-                    self.zab_input(to, zab::Input::LinkClosed { link });
+                    self.zab_input(to, zab::ZabInput::LinkClosed { link });
                 }
             }
             other => self.outputs.push((id, other)),
@@ -148,11 +151,11 @@ impl TestEnsemble {
         self.members.remove(&killed);
         for (link, _) in self.links.clone() {
             for id in [1, 2, 3] {
-                self.zab_input(id, zab::Input::LinkClosed { link });
+                self.zab_input(id, zab::ZabInput::LinkClosed { link });
             }
         }
         for id in [1, 2, 3] {
-            self.zab_input(id, zab::Input::ElectionLinkDown { peer: killed });
+            self.zab_input(id, zab::ZabInput::ElectionLinkDown { peer: killed });
         }
         self.run_until_idle();
     }
@@ -179,7 +182,7 @@ impl TestEnsemble {
     }
 
     pub(super) fn follower(&self) -> i64 {
-        let follows = |member: &TestReplica| matches!(member.replica.role(), Role::Following { .. });
+        let follows = |member: &TestReplica| matches!(member.replica.role(), ZabRole::Following { .. });
         *self.members.iter().find(|(_, member)| follows(member)).unwrap().0
     }
 
@@ -197,10 +200,10 @@ impl TestEnsemble {
         let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session_id)));
         let request =
             ConnectRequest { timeout_ms: 4_000, session_id, password, read_only, ..ConnectRequest::default() };
-        self.input(id, Input::Connect { conn, request });
+        self.input(id, ReplicaInput::Connect { conn, request });
         self.run_until_idle();
         self.outputs.iter().rev().find_map(|(of, output)| match output {
-            Output::Connected { conn: to, response } if (*of, *to) == (id, conn) => Some(response.clone()),
+            ReplicaOutput::Connected { conn: to, response } if (*of, *to) == (id, conn) => Some(response.clone()),
             _ => None,
         })
     }
@@ -216,7 +219,7 @@ impl TestEnsemble {
     }
 
     pub(super) fn was_closed(&self, id: i64, conn: ConnId) -> bool {
-        self.outputs.contains(&(id, Output::Close { conn }))
+        self.outputs.contains(&(id, ReplicaOutput::Close { conn }))
     }
 }
 
@@ -228,7 +231,7 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
     member.send(CONN, session, OpCode::Create, &create("/b", 1));
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(follower), [0, ErrorCode::NodeExists.code(), 0, 0]);
@@ -278,7 +281,7 @@ fn leader_expires_an_idle_session_on_a_follower() {
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     for _ in 0..40 {
         let at_ms = ensemble.now.monotonic_ms;
-        ensemble.input(follower, Input::Touched(vec![(session, at_ms)]));
+        ensemble.input(follower, ReplicaInput::Touched(vec![(session, at_ms)]));
         ensemble.advance(500);
     }
     assert!(!ensemble.was_closed(follower, CONN), "an active session must not expire");
@@ -371,7 +374,7 @@ fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
-    ensemble.input(leader, Input::Disconnected { conn: 8 });
+    ensemble.input(leader, ReplicaInput::Disconnected { conn: 8 });
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
@@ -391,8 +394,8 @@ fn undecodable_commit_is_fatal() {
     member.replica.process_backlog();
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/b", 0));
     ensemble.advance(10_000);
-    let is_fatal = |(of, output): &&(i64, Output)| {
-        *of == leader && matches!(output, Output::FatalError(FatalError::Undecodable { .. }))
+    let is_fatal = |(of, output): &&(i64, ReplicaOutput)| {
+        *of == leader && matches!(output, ReplicaOutput::FatalError(FatalError::Undecodable { .. }))
     };
     assert_eq!(ensemble.outputs.iter().filter(is_fatal).count(), 1);
     assert_eq!(ensemble.reply_codes(leader), [0], "only the write before the bad transaction should be answered");
@@ -406,9 +409,9 @@ fn forwarded_delete_container_is_rejected() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
-    let (op, body) = (OpCode::DeleteContainer.code(), PathOnly { path: "/c".into() }.to_bytes());
+    let (op, body) = (OpCode::DeleteContainer.code(), PathRecord { path: "/c".into() }.to_bytes());
     let request = ForwardedRequest { session, cxid: 9, op, body, ids: Some(Vec::new()) };
-    ensemble.zab_input(follower, zab::Input::Forward(request));
+    ensemble.zab_input(follower, zab::ZabInput::Forward(request));
     ensemble.run_until_idle();
     assert!(ensemble.members[&leader].shared.tree().node("/c").is_some());
     ensemble.assert_same_digest();
@@ -450,9 +453,9 @@ fn requests_after_a_dropped_write_are_not_answered() {
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let member = ensemble.member(leader);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.replica.handle(member.now, Input::Zab(zab::Input::Resign));
+    member.replica.handle(member.now, ReplicaInput::Zab(zab::ZabInput::Resign));
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/b".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/b".into() });
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(leader), [0]);
     assert!(ensemble.was_closed(leader, CONN));
@@ -469,13 +472,13 @@ fn a_snapshot_is_taken_before_anything_later_is_applied() {
     let Some(proposal) = member.replica.leading.proposals.back() else { panic!("nothing is proposed") };
     let payload = proposal.record.to_bytes();
     let before = member.shared.tree().last_zxid();
-    member.replica.backlog.push(zab::Output::SendSnapshot { link: 1, zxid: before });
-    member.replica.backlog.push(zab::Output::Committed { zxid, payload });
-    member.replica.handle(member.now, Input::Touched(Vec::new()));
+    member.replica.backlog.push(zab::ZabOutput::SendSnapshot { link: 1, zxid: before });
+    member.replica.backlog.push(zab::ZabOutput::Committed { zxid, payload });
+    member.replica.handle(member.now, ReplicaInput::Touched(Vec::new()));
     loop {
         let output = member.replica.poll_output().unwrap();
         assert_eq!(member.shared.tree().last_zxid(), before);
-        if matches!(output, Output::Zab(zab::Output::SendSnapshot { .. })) {
+        if matches!(output, ReplicaOutput::Zab(zab::ZabOutput::SendSnapshot { .. })) {
             break;
         }
     }
@@ -512,7 +515,7 @@ fn connection_of_an_expired_session_gets_no_more_replies() {
     ensemble.now.monotonic_ms = ends_ms;
     let now = ensemble.now;
     // The leader proposes the session's close. The follower does not know this yet and forwards another write.
-    ensemble.input(leader, Input::Tick);
+    ensemble.input(leader, ReplicaInput::Tick);
     let member = ensemble.member(follower);
     member.now = now;
     member.send(CONN, session, OpCode::Create, &create("/late", 0));
@@ -532,7 +535,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
     assert!(ensemble.reply_codes(follower).is_empty());

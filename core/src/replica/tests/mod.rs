@@ -15,36 +15,36 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 
-use super::leader::Reaper;
-use super::read::{self, Caller};
+use super::leader::ZnodeReaper;
+use super::read::{self, ReadContext};
 use super::*;
 use crate::state::tree::DataTree;
-use crate::state::watch::OneShotKind;
-use crate::wire::jute::{Decode, Encode, Reader};
+use crate::state::watch::OneShotWatchKind;
+use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, PathOnly, PathRequest, PathVersion, ReconfigRequest, ReplyHeader, SetDataRequest, StatResponse,
-    WatcherEvent,
+    MultiResult, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
+    StatResponse, WatcherEvent,
 };
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
-use crate::wire::{Acl, ErrorCode, EventKind, Id, Perms};
+use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
 /// An `EventSink` that records events and replies in order.
 #[derive(Default, Clone)]
-struct RecordingSink(Arc<Mutex<Vec<Event>>>, Arc<Mutex<Vec<Reply>>>);
+struct RecordingSink(Arc<Mutex<Vec<RecordedEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
 
 /// A recorded reply: its frame, whether it closes the connection, and the number of events delivered before it.
-struct Reply {
+struct RecordedReply {
     frame: Bytes,
     close: bool,
     events_before: usize,
 }
 
 /// A recorded watch event: the recipients and the frame.
-type Event = (BTreeSet<ConnId>, Bytes);
+type RecordedEvent = (BTreeSet<ConnId>, Bytes);
 
 impl EventSink for RecordingSink {
-    fn deliver(&self, _: EventKind, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         self.0.lock().unwrap().push((connections.clone(), frame));
     }
 
@@ -52,14 +52,14 @@ impl EventSink for RecordingSink {
         let events_before = self.0.lock().unwrap().len();
         let mut each = crate::wire::frame::split(&frames).map(Bytes::copy_from_slice).peekable();
         while let Some(frame) = each.next() {
-            self.1.lock().unwrap().push(Reply { frame, close: close && each.peek().is_none(), events_before });
+            self.1.lock().unwrap().push(RecordedReply { frame, close: close && each.peek().is_none(), events_before });
         }
     }
 }
 
 struct TestReplica {
     replica: Replica,
-    shared: Arc<SharedState>,
+    shared: Arc<SharedReplicaState>,
     recorded: RecordingSink,
     now: Timestamp,
     xid: i32,
@@ -85,20 +85,20 @@ impl TestReplica {
 
     fn with_tree(tree: DataTree) -> Self {
         let recorded = RecordingSink::default();
-        let shared = Arc::new(SharedState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
+        let shared = Arc::new(SharedReplicaState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
         let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
         let config = config(1);
         TestReplica { replica: Replica::new(config, Arc::clone(&shared), now), shared, recorded, now, xid: 0 }
     }
 
     /// Runs the replica until it is idle, acknowledging each disk write immediately, and returns its outputs.
-    fn run_until_idle(&mut self) -> Vec<Output> {
+    fn run_until_idle(&mut self) -> Vec<ReplicaOutput> {
         let mut outputs = Vec::new();
         loop {
             while let Some(output) = self.replica.poll_output() {
-                if let Output::Persist { ticket, .. } = &output {
-                    let through = *ticket;
-                    self.replica.handle(self.now, Input::Persisted { through });
+                if let ReplicaOutput::Persist { seq, .. } = &output {
+                    let through = *seq;
+                    self.replica.handle(self.now, ReplicaInput::Persisted { through });
                 }
                 outputs.push(output);
             }
@@ -116,8 +116,8 @@ impl TestReplica {
     fn drain_writes(&mut self) -> Option<WriteSeq> {
         let mut last = None;
         while let Some(output) = self.replica.poll_output() {
-            if let Output::Persist { ticket, .. } = output {
-                last = Some(ticket);
+            if let ReplicaOutput::Persist { seq, .. } = output {
+                last = Some(seq);
             }
         }
         last
@@ -128,15 +128,15 @@ impl TestReplica {
         while self.now.monotonic_ms < monotonic_ms {
             let due_ms = self.replica.poll_timeout().max(self.now.monotonic_ms + 1);
             self.now.monotonic_ms = due_ms.min(monotonic_ms);
-            self.replica.handle(self.now, Input::Tick);
+            self.replica.handle(self.now, ReplicaInput::Tick);
         }
     }
 
     fn connect(&mut self, conn: ConnId, session_id: i64, password: Option<Bytes>) -> ConnectResponse {
         let request = ConnectRequest { timeout_ms: 1, session_id, password, ..ConnectRequest::default() };
-        self.replica.handle(self.now, Input::Connect { conn, request });
+        self.replica.handle(self.now, ReplicaInput::Connect { conn, request });
         let found = self.run_until_idle().into_iter().find_map(|output| match output {
-            Output::Connected { conn: of, response } if of == conn => Some(response),
+            ReplicaOutput::Connected { conn: of, response } if of == conn => Some(response),
             _ => None,
         });
         found.unwrap()
@@ -145,8 +145,8 @@ impl TestReplica {
     fn send(&mut self, conn: ConnId, session: i64, op: OpCode, body: &impl Encode) {
         self.xid += 1;
         let ids = [Id::new("ip", "127.0.0.1")].into();
-        let request = Request { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
-        self.replica.handle(self.now, Input::Request(request));
+        let request = ReplicaRequest { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
+        self.replica.handle(self.now, ReplicaInput::Request(request));
     }
 
     fn call(&mut self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
@@ -156,14 +156,14 @@ impl TestReplica {
     }
 
     /// Removes and returns the replies recorded so far.
-    fn replies(&self) -> Vec<Reply> {
+    fn replies(&self) -> Vec<RecordedReply> {
         std::mem::take(&mut *self.recorded.1.lock().unwrap())
     }
 
     fn read(&self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
         let mut out = BytesMut::new();
         let auth = AuthConfig::default();
-        let caller = Caller { conn: CONN, session, ids: &[], auth: &auth };
+        let caller = ReadContext { conn: CONN, session, ids: &[], auth: &auth };
         read::serve(&self.shared, &self.shared.tree(), caller, 1, op, &body.to_bytes(), &mut out);
         split(&out.freeze())
     }
@@ -171,7 +171,7 @@ impl TestReplica {
 
 fn split(frame: &Bytes) -> (ReplyHeader, Bytes) {
     let body = frame.slice(4..);
-    let mut reader = Reader::new(&body);
+    let mut reader = JuteReader::new(&body);
     let header = ReplyHeader::decode(&mut reader).unwrap();
     (header, reader.rest())
 }
@@ -188,12 +188,12 @@ fn err(reply: &(ReplyHeader, Bytes)) -> ErrorCode {
 fn write_is_not_answered_before_it_is_durable() {
     let (mut member, session) = TestReplica::connected();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    let Some(Output::Persist { ticket, .. }) = member.replica.poll_output() else {
+    let Some(ReplicaOutput::Persist { seq, .. }) = member.replica.poll_output() else {
         panic!("expected the first output to be Persist")
     };
     assert_eq!((member.replica.poll_output(), member.replies().len()), (None, 0));
     assert!(member.shared.tree().node("/a").is_none());
-    member.replica.handle(member.now, Input::Persisted { through: ticket });
+    member.replica.handle(member.now, ReplicaInput::Persisted { through: seq });
     assert_eq!(member.replies().len(), 1);
     assert!(member.shared.tree().node("/a").is_some());
 }
@@ -204,10 +204,10 @@ fn a_proposed_write_is_seen_by_the_next_one() {
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
     member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
-    member.send(CONN, session, OpCode::Delete, &PathVersion { path: "/a".into(), version: -1 });
+    member.send(CONN, session, OpCode::Delete, &PathVersionRequest { path: "/a".into(), version: -1 });
     member.run_until_idle();
     let replies: Vec<_> = member.replies().iter().map(|reply| split(&reply.frame)).collect();
-    assert_eq!(PathOnly::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
+    assert_eq!(PathRecord::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
     assert_eq!(err(&replies[3]), ErrorCode::NotEmpty);
     assert_eq!(member.shared.tree().node("/a").unwrap().stat().cversion, 2);
 }
@@ -226,7 +226,7 @@ fn the_first_failing_check_decides_the_error() {
     assert_eq!(code(OpCode::Create, Bytes::new()), ErrorCode::MarshallingError);
     assert_eq!(code(OpCode::Create, create("/e", 1).to_bytes()), ErrorCode::Ok);
     assert_eq!(code(OpCode::Create, create("/e/c", 0).to_bytes()), ErrorCode::NoChildrenForEphemerals);
-    let delete = |path: &str, version| PathVersion { path: path.into(), version };
+    let delete = |path: &str, version| PathVersionRequest { path: path.into(), version };
     assert_eq!(code(OpCode::Delete, delete("/zookeeper", -1).to_bytes()), ErrorCode::BadArguments);
     assert_eq!(code(OpCode::Delete, delete("/e", 5).to_bytes()), ErrorCode::BadVersion);
     assert_eq!(code(OpCode::Delete, delete("/x", 0).to_bytes()), ErrorCode::NoNode);
@@ -238,8 +238,8 @@ fn failed_multi_changes_nothing_and_reports_the_failed_op() {
     let multi = MultiRequest {
         ops: vec![
             MultiOp::Create(OpCode::Create2, create("/a", 0)),
-            MultiOp::Check(PathVersion { path: "/a".into(), version: 3 }),
-            MultiOp::Delete(PathVersion { path: "/a".into(), version: -1 }),
+            MultiOp::Check(PathVersionRequest { path: "/a".into(), version: 3 }),
+            MultiOp::Delete(PathVersionRequest { path: "/a".into(), version: -1 }),
         ],
     };
     let (header, body) = member.call(session, OpCode::Multi, &multi);
@@ -290,11 +290,11 @@ fn session_expiry_deletes_its_ephemerals() {
     assert_eq!(response.timeout_ms, 4_000, "the timeout should be raised to the minimum");
     member.call(session, OpCode::Create, &create("/e", 1));
     member.advance_to(3_000);
-    member.replica.handle(member.now, Input::Touched(vec![(session, 3_000)]));
+    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 3_000)]));
     member.advance_to(6_000);
     assert!(member.run_until_idle().is_empty() && member.shared.tree().node("/e").is_some());
     member.advance_to(8_000);
-    assert!(member.run_until_idle().contains(&Output::Close { conn: CONN }));
+    assert!(member.run_until_idle().contains(&ReplicaOutput::Close { conn: CONN }));
     assert!(member.shared.tree().node("/e").is_none() && member.shared.sessions().is_empty());
     let refused = member.connect(8, session, response.password);
     assert_eq!((refused.timeout_ms, refused.session_id), (0, 0));
@@ -313,30 +313,28 @@ fn a_resumed_session_moves_and_its_old_connection_is_closed() {
         password: response.password,
         ..ConnectRequest::default()
     };
-    member.replica.handle(member.now, Input::Connect { conn: 9, request });
+    member.replica.handle(member.now, ReplicaInput::Connect { conn: 9, request });
     let outputs = member.run_until_idle();
-    assert!(
-        outputs
-            .iter()
-            .any(|output| matches!(output, Output::Connected { conn: 9, response } if response.timeout_ms == 5_000))
-    );
+    assert!(outputs.iter().any(
+        |output| matches!(output, ReplicaOutput::Connected { conn: 9, response } if response.timeout_ms == 5_000)
+    ));
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    assert_eq!(member.run_until_idle(), [Output::Close { conn: CONN }]);
+    assert_eq!(member.run_until_idle(), [ReplicaOutput::Close { conn: CONN }]);
 }
 
 #[test]
 fn client_with_a_newer_zxid_is_disconnected() {
     let mut member = TestReplica::new();
     let request = ConnectRequest { last_zxid_seen: Zxid(99), ..ConnectRequest::default() };
-    member.replica.handle(member.now, Input::Connect { conn: 1, request });
-    assert_eq!(member.run_until_idle(), [Output::Close { conn: 1 }]);
+    member.replica.handle(member.now, ReplicaInput::Connect { conn: 1, request });
+    assert_eq!(member.run_until_idle(), [ReplicaOutput::Close { conn: 1 }]);
 }
 
 /// Acknowledges all pending writes with a single fsync. Returns each reply's xid and the number of events delivered
 /// before it, in order.
 fn group_commit(member: &mut TestReplica) -> Vec<(i32, usize)> {
     while let Some(through) = member.drain_writes() {
-        member.replica.handle(member.now, Input::Persisted { through });
+        member.replica.handle(member.now, ReplicaInput::Persisted { through });
     }
     member.replies().iter().map(|reply| (split(&reply.frame).0.xid, reply.events_before)).collect()
 }
@@ -351,7 +349,7 @@ fn replies_of_one_group_commit(member: &mut TestReplica) -> Vec<i32> {
 fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
     let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/a", 0));
-    member.shared.watches().add(OneShotKind::Data, "/a", CONN).unwrap();
+    member.shared.watches().add(OneShotWatchKind::Data, "/a", CONN).unwrap();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::SetData, &SetDataRequest { path: "/a".into(), data: None, version: -1 });
     assert_eq!(group_commit(&mut member), [(2, 0), (3, 1)]);
@@ -363,9 +361,9 @@ fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
 fn sync_reply_stays_in_request_order() {
     let (mut member, session) = TestReplica::connected();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/x".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/x".into() });
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/x".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/x".into() });
     assert_eq!(replies_of_one_group_commit(&mut member), [1, 2, 3, 4]);
 }
 
@@ -394,14 +392,14 @@ fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
     let outputs = member.run_until_idle();
     assert!(member.replies().iter().any(|reply| reply.close));
     for output in outputs {
-        if let Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+        if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
             assert!(payload.len() <= 400, "{} bytes", payload.len());
         }
     }
     assert_eq!(member.shared.tree().ephemeral_count(), 0);
 }
 
-/// The size limit includes the transaction's header and digest.
+/// A write is rejected if its log entry, including the header and digest, would exceed `max_txn_bytes`.
 #[test]
 fn no_write_is_proposed_that_the_log_cannot_hold() {
     let mut member = TestReplica::new();
@@ -412,7 +410,7 @@ fn no_write_is_proposed_that_the_log_cannot_hold() {
         let data = Some(Bytes::from(vec![0; length]));
         member.send(CONN, session, OpCode::Create, &CreateRequest { data, ..create("/s", 2) });
         for output in member.run_until_idle() {
-            if let Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+            if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
                 assert!(payload.len() <= 300, "{} bytes", payload.len());
             }
         }
@@ -427,15 +425,15 @@ fn empty_containers_and_stale_ttl_znodes_are_reaped() {
     member.call(session, OpCode::CreateContainer, &create("/c", 4));
     member.call(session, OpCode::CreateContainer, &create("/unused", 4));
     member.call(session, OpCode::Create, &create("/c/child", 0));
-    member.call(session, OpCode::Delete, &PathVersion { path: "/c/child".into(), version: -1 });
+    member.call(session, OpCode::Delete, &PathVersionRequest { path: "/c/child".into(), version: -1 });
     let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 100 };
     let (_, body) = member.call(session, OpCode::CreateTtl, &ttl);
-    assert!(PathOnly::from_bytes(&body).is_ok());
-    member.replica.handle(member.now, Input::Touched(vec![(session, 60_000)]));
+    assert!(PathRecord::from_bytes(&body).is_ok());
+    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 60_000)]));
     // The default rate of 10,000 per minute allows one deletion every 6 ms.
     for monotonic_ms in [60_000, 60_006] {
         member.now = Timestamp { monotonic_ms, wall_ms: 61_000 };
-        member.replica.handle(member.now, Input::Tick);
+        member.replica.handle(member.now, ReplicaInput::Tick);
         member.run_until_idle();
     }
     let tree = member.shared.tree();
@@ -448,7 +446,7 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     let mut member = TestReplica::new();
     member.replica.config.container_max_per_minute = 2;
     member.replica.config.container_max_never_used_ms = 59_000;
-    member.replica.leading.reaper = Reaper::new(member.now, &member.replica.config);
+    member.replica.leading.reaper = ZnodeReaper::new(member.now, &member.replica.config);
     let session = member.connect(CONN, 0, None).session_id;
     for path in ["/a", "/b", "/c"] {
         member.call(session, OpCode::CreateContainer, &create(path, 4));
@@ -458,9 +456,9 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     let mut left = Vec::new();
     for at_ms in [59_999, 60_000, 89_999, 90_000, 119_999, 120_000, 149_999, 150_000] {
         member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
-        member.replica.handle(member.now, Input::Touched(vec![(session, at_ms)]));
+        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
         while member.replica.poll_timeout() <= at_ms {
-            member.replica.handle(member.now, Input::Tick);
+            member.replica.handle(member.now, ReplicaInput::Tick);
         }
         member.run_until_idle();
         left.push(member.shared.tree().containers().count());
@@ -469,18 +467,19 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     assert_eq!(left, [4, 3, 3, 2, 2, 1, 1, 0]);
 }
 
-/// Also checks that a scan that finds nothing does not use up the rate limit.
+/// A TTL znode that is written between the reaper's scan and its scheduled deletion is kept. Also checks that a scan
+/// that finds nothing does not use up the rate limit.
 #[test]
 fn znode_written_after_the_scan_is_not_reaped() {
     let mut member = TestReplica::new();
     member.replica.config.container_max_per_minute = 1;
     member.replica.config.container_check_interval_ms = 30_000;
-    member.replica.leading.reaper = Reaper::new(member.now, &member.replica.config);
+    member.replica.leading.reaper = ZnodeReaper::new(member.now, &member.replica.config);
     let session = member.connect(CONN, 0, None).session_id;
     let at = |member: &mut TestReplica, at_ms: u64| {
         member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
-        member.replica.handle(member.now, Input::Touched(vec![(session, at_ms)]));
-        member.replica.handle(member.now, Input::Tick);
+        member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
+        member.replica.handle(member.now, ReplicaInput::Tick);
         member.run_until_idle();
     };
     at(&mut member, 30_000);
@@ -517,19 +516,19 @@ fn out_of_range_ttl_is_rejected_for_all_flags() {
     }
 }
 
-/// Only the sequential flag has any effect, as in ZooKeeper.
+/// `createContainer` ignores all create flags except the sequential flag, as in ZooKeeper.
 #[test]
 fn create_container_creates_a_container_for_all_flags() {
     let (mut member, session) = TestReplica::connected();
     for (flags, name) in [(0, "/c"), (1, "/c"), (2, "/c0000000002"), (3, "/c0000000003"), (4, "/c")] {
         let (header, body) = member.call(session, OpCode::CreateContainer, &create("/c", flags));
-        assert_eq!((header.err, PathOnly::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
+        assert_eq!((header.err, PathRecord::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
         assert_eq!(member.shared.tree().node(name).unwrap().kind(), crate::state::tree::NodeKind::Container);
-        member.call(session, OpCode::Delete, &PathVersion { path: name.into(), version: -1 });
+        member.call(session, OpCode::Delete, &PathVersionRequest { path: name.into(), version: -1 });
     }
 }
 
-/// This matches ZooKeeper and is documented in the book.
+/// Once a parent's `cversion` reaches `i32::MAX`, every sequential create gets that number, as in ZooKeeper.
 #[test]
 fn sequence_number_stops_at_i32_max() {
     let mut tree = DataTree::new();
@@ -544,9 +543,9 @@ fn sequence_number_stops_at_i32_max() {
     for _ in 0..2 {
         let (header, body) = member.call(session, OpCode::Create, &create("/s-", 2));
         let last = "/s-2147483647";
-        assert_eq!((header.err, PathOnly::from_bytes(&body).unwrap().path.as_str()), (0, last));
+        assert_eq!((header.err, PathRecord::from_bytes(&body).unwrap().path.as_str()), (0, last));
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/s-", 2))), ErrorCode::NodeExists);
-        member.call(session, OpCode::Delete, &PathVersion { path: last.into(), version: -1 });
+        member.call(session, OpCode::Delete, &PathVersionRequest { path: last.into(), version: -1 });
     }
 }
 
@@ -572,8 +571,8 @@ fn standalone_reconfig_error_depends_on_reconfig_enabled() {
         let session = member.connect(CONN, 0, None).session_id;
         let refused = member.call(session, OpCode::Reconfig, &ReconfigRequest::default());
         assert_eq!((err(&refused), refused.0.zxid), (expected, Zxid(2)));
-        let nonsense = member.call(session, OpCode::Reconfig, &0);
-        assert_eq!((err(&nonsense), nonsense.0.zxid), (ErrorCode::MarshallingError, Zxid(2)));
+        let malformed = member.call(session, OpCode::Reconfig, &0);
+        assert_eq!((err(&malformed), malformed.0.zxid), (ErrorCode::MarshallingError, Zxid(2)));
     }
 }
 
@@ -626,8 +625,9 @@ fn acls_in_a_multi_share_one_size_limit() {
             MultiOp::Create(OpCode::Create, request)
         };
         let body = MultiRequest { ops: (0..creates).map(op).collect() }.to_bytes();
-        let request = Request { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
-        member.replica.handle(member.now, Input::Request(request));
+        let request =
+            ReplicaRequest { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
+        member.replica.handle(member.now, ReplicaInput::Request(request));
         member.run_until_idle();
         let (_, body) = split(&member.replies()[0].frame);
         results.push(MultiResponse::from_bytes(&body).unwrap().results);
@@ -672,12 +672,12 @@ fn close_session_txn_lists_ephemerals_only_when_enabled() {
         member.send(CONN, session, OpCode::CloseSession, &0);
         let outputs = member.run_until_idle();
         let entry = outputs.iter().find_map(|output| match output {
-            Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
+            ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
             _ => None,
         });
         let record = TxnRecord::from_bytes(&entry.unwrap()).unwrap();
-        let named = enabled.then(|| vec!["/e".to_owned()]);
-        assert_eq!(record.txn, Txn::CloseSession { paths: named });
+        let expected_paths = enabled.then(|| vec!["/e".to_owned()]);
+        assert_eq!(record.txn, Txn::CloseSession { paths: expected_paths });
         assert!(member.shared.tree().node("/e").is_none());
     }
 }

@@ -14,7 +14,7 @@ fn last_of_three(read_only_mode_enabled: bool) -> (TestEnsemble, i64, i64) {
     ensemble.members.retain(|id, _| *id == leader || *id == follower);
     ensemble.kill(follower);
     for _ in 0..100 {
-        if matches!(ensemble.members[&leader].replica.role(), Role::Looking) {
+        if matches!(ensemble.members[&leader].replica.role(), ZabRole::Looking) {
             break;
         }
         ensemble.advance(500);
@@ -28,7 +28,7 @@ fn read_only_clients_are_served_after_a_delay_without_a_leader() {
     assert_eq!(ensemble.connect_as(last, 2, 0, Some(true)), None, "read-only mode must not start before the delay");
     ensemble.advance(2_000);
     assert!(ensemble.members[&last].replica.serves_read_only());
-    assert!(ensemble.outputs.contains(&(last, Output::ReadOnly(true))));
+    assert!(ensemble.outputs.contains(&(last, ReplicaOutput::ReadOnly(true))));
     let reader = ensemble.connect_as(last, CONN, 0, Some(true)).unwrap();
     assert_eq!((reader.read_only, reader.timeout_ms), (Some(true), 4_000));
     for (conn, resumed, read_only) in [(3, 0, Some(false)), (4, 0, None), (5, session, Some(true))] {
@@ -39,7 +39,7 @@ fn read_only_clients_are_served_after_a_delay_without_a_leader() {
     let found = member.read(reader.session_id, OpCode::GetData, &PathRequest { path: "/a".into(), watch: false });
     assert_eq!(err(&found), ErrorCode::Ok);
     member.send(CONN, reader.session_id, OpCode::Create, &create("/b", 0));
-    member.send(CONN, reader.session_id, OpCode::Sync, &PathOnly { path: "/a".into() });
+    member.send(CONN, reader.session_id, OpCode::Sync, &PathRecord { path: "/a".into() });
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(last), [ErrorCode::NotReadOnly.code(); 2]);
     assert!(
@@ -58,7 +58,7 @@ fn idle_read_only_session_expires() {
     let session = ensemble.connect_as(last, CONN, 0, Some(true)).unwrap().session_id;
     for _ in 0..10 {
         let at_ms = ensemble.now.monotonic_ms;
-        ensemble.input(last, Input::Touched(vec![(session, at_ms)]));
+        ensemble.input(last, ReplicaInput::Touched(vec![(session, at_ms)]));
         ensemble.advance(1_000);
     }
     assert!(!ensemble.was_closed(last, CONN), "an active session must not expire");
@@ -80,7 +80,7 @@ fn read_only_mode_ends_when_an_election_finishes() {
     }
     ensemble.echo_votes = false;
     assert!(!ensemble.members[&last].replica.serves_read_only());
-    assert!(ensemble.was_closed(last, CONN) && ensemble.outputs.contains(&(last, Output::ReadOnly(false))));
+    assert!(ensemble.was_closed(last, CONN) && ensemble.outputs.contains(&(last, ReplicaOutput::ReadOnly(false))));
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn read_sees_only_earlier_writes_within_a_group_commit() {
     write_and_read(&mut member, session, 20);
     assert!(member.replies().is_empty(), "no write is durable yet");
     let last = member.drain_writes();
-    member.replica.handle(member.now, Input::Persisted { through: last.unwrap() });
+    member.replica.handle(member.now, ReplicaInput::Persisted { through: last.unwrap() });
     assert_in_order(&member, 20);
 }
 
@@ -61,7 +61,7 @@ fn learner_answers_reads_in_order_with_forwarded_requests() {
     assert_in_order(&ensemble.members[&follower], 20);
     // Reads also wait behind a sync, and behind a request that is rejected without a transaction.
     let member = ensemble.member(follower);
-    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
     member.send(CONN, session, OpCode::GetData, &get(false));
     member.send(CONN, session, OpCode::Sync, &-7);
     member.send(CONN, session, OpCode::Ping, &Vec::<i32>::new());
@@ -76,7 +76,8 @@ fn learner_answers_reads_in_order_with_forwarded_requests() {
     assert_eq!((data(1), data(5)), ("19".into(), "last".into()));
 }
 
-/// Such a watch would leak, because the connection's watches have already been removed.
+/// A deferred read must not set a watch after its connection has closed. The watch would leak, because the connection's
+/// watches have already been removed.
 #[test]
 fn read_from_a_closed_connection_sets_no_watch() {
     let mut ensemble = TestEnsemble::new();
@@ -87,12 +88,12 @@ fn read_from_a_closed_connection_sets_no_watch() {
             member.send(CONN, session, OpCode::Create, &create("/a", 0));
             member.send(CONN, session, OpCode::Exists, &get(true));
             if ends_first {
-                ensemble.input(id, Input::Disconnected { conn: CONN });
+                ensemble.input(id, ReplicaInput::Disconnected { conn: CONN });
             }
             ensemble.run_until_idle();
             let watches = ensemble.members[&id].shared.watches().len();
             assert_eq!(watches, usize::from(!ends_first));
-            ensemble.input(id, Input::Disconnected { conn: CONN });
+            ensemble.input(id, ReplicaInput::Disconnected { conn: CONN });
             assert!(ensemble.members[&id].shared.watches().is_empty());
         }
     }
@@ -130,7 +131,8 @@ fn reads_between_writes_count_as_work() {
     assert!(member.replica.work_done() - before > 500);
 }
 
-/// Connections use the estimate to bound the size of their pending replies.
+/// `estimate_reply_bytes` must be close to the real reply size, because connections use it to bound the size of their
+/// pending replies.
 #[test]
 fn reply_size_estimate_is_close() {
     let (mut member, session) = TestReplica::connected();

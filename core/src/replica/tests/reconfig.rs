@@ -118,7 +118,7 @@ fn invalid_reconfig_is_rejected() {
         (joining("server.4=d:1:2:observer"), ErrorCode::BadArguments),
         (joining("server.4=a:1:3:observer;2181"), ErrorCode::BadArguments),
         (joining("peter.4=d:1:2:observer;2181"), ErrorCode::BadArguments),
-        // Regression: every member saved these configurations and then failed to restart.
+        // Regression cases: every member saved the next three configurations and then failed to restart.
         (joining("server.4=d:1:2:observer|e:1:2:observer;2181"), ErrorCode::BadArguments),
         (joining("server.4=d\\u:1:2:observer;2181"), ErrorCode::BadArguments),
         (replacing("server.1=a:1:2;1,server.2=b:1:2;1,server.3=c:1:2;1,group.1=1:2"), ErrorCode::BadArguments),
@@ -139,7 +139,7 @@ fn invalid_reconfig_is_rejected() {
     );
 }
 
-/// The client sees only `BADARGUMENTS` for all of these, so the log must give the reason.
+/// A client sees only `BADARGUMENTS` for an invalid reconfig request, so the rejection must carry a reason for the log.
 #[test]
 fn rejected_reconfig_has_a_reason_for_the_log() {
     let mut ensemble = reconfigurable_ensemble();
@@ -153,8 +153,8 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
         (leaving("x"), "cannot remove `x`: not a numeric server id"),
         (leaving("1,2"), "1 voters would be left, but at least 2"),
     ] {
-        let why = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
-        assert!(why.contains(reason), "{request:?}: {why}");
+        let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
+        assert!(actual.contains(reason), "{request:?}: {actual}");
     }
 }
 

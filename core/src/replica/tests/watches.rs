@@ -36,12 +36,13 @@ fn read_is_rejected_if_its_watch_exceeds_the_limit() {
     assert_eq!(err(&member.read(session, OpCode::GetData, &root)), ErrorCode::Ok, "a watch on a short path should fit");
 }
 
-/// Clients ignore an error from `setWatches`, and would wait forever for events.
+/// A `setWatches` over the limit must close the connection. Clients ignore an error in its reply, and would wait
+/// forever for events.
 #[test]
 fn set_watches_over_the_limit_closes_the_connection() {
     let (member, session) = member();
     let auth = AuthConfig::default();
-    let caller = Caller { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = ReadContext { conn: CONN, session, ids: &[], auth: &auth };
     let set_watches = |exist: Vec<String>| {
         let (mut out, request) = (BytesMut::new(), SetWatches2 { exist, ..SetWatches2::default() });
         let tree = member.shared.tree();

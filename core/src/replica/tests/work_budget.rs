@@ -28,12 +28,12 @@ fn replica_with_sessions(sessions: i64) -> (TestReplica, Vec<i64>) {
 /// Delivers a tick and then acknowledges the pending disk writes. Returns the larger of the two amounts of work.
 fn run_iteration(member: &mut TestReplica) -> u64 {
     let mut before = member.replica.work_done();
-    member.replica.handle(member.now, Input::Tick);
+    member.replica.handle(member.now, ReplicaInput::Tick);
     let mut max_work = member.replica.work_done() - before;
     let last = member.drain_writes();
     if let Some(through) = last {
         before = member.replica.work_done();
-        member.replica.handle(member.now, Input::Persisted { through });
+        member.replica.handle(member.now, ReplicaInput::Persisted { through });
         max_work = max_work.max(member.replica.work_done() - before);
     }
     max_work
@@ -46,7 +46,7 @@ fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
     let (mut member, ids) = replica_with_sessions(60);
     let other = *ids.last().unwrap();
     member.now.monotonic_ms = 1_000;
-    member.replica.handle(member.now, Input::Touched(vec![(other, 1_000_000)]));
+    member.replica.handle(member.now, ReplicaInput::Touched(vec![(other, 1_000_000)]));
     for ended in &ids[..59] {
         let buckets = member.replica.session_buckets();
         assert!(buckets.iter().any(|(due_ms, ids)| *due_ms <= 6_000 && ids.contains(ended)));
@@ -81,16 +81,16 @@ fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
 fn ephemerals_are_deleted_before_the_client_learns_of_expiry() {
     let (mut member, ids) = replica_with_sessions(30);
     let next = ids[29];
-    member.replica.handle(member.now, Input::Touched(vec![(next, 1_000_000)]));
+    member.replica.handle(member.now, ReplicaInput::Touched(vec![(next, 1_000_000)]));
     for at_ms in [1_500, 3_000, 4_500, 6_000] {
         member.now.monotonic_ms = at_ms;
-        member.replica.handle(member.now, Input::Tick);
+        member.replica.handle(member.now, ReplicaInput::Tick);
     }
     let session = ids[28];
     assert!(member.shared.tree().ephemeral_count() > 0);
     let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session)));
     let request = ConnectRequest { session_id: session, password, ..ConnectRequest::default() };
-    member.replica.handle(member.now, Input::Connect { conn: 7, request });
+    member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request });
     member.send(129, next, OpCode::Create, &create(&format!("/{session}-0"), 1));
     member.run_until_idle();
     let tree = member.shared.tree();
@@ -153,9 +153,9 @@ fn large_session_is_closed_over_several_iterations() {
         iterations += 1;
         assert!(run_iteration(&mut member) < 4 * BUDGET && iterations < 100);
         if iterations == 2 {
-            // Some of its znodes are already deleted, so neither this leader nor the next may let the session resume.
+            // Some of the session's znodes are already deleted, so neither this leader nor the next may let it resume.
             assert_eq!(member.shared.sessions()[&ids[0]], 1);
-            member.replica.handle(member.now, Input::Connect { conn: 7, request: request.clone() });
+            member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request: request.clone() });
             assert!(member.shared.tree().ephemeral_count() > 300);
         }
     }
@@ -191,7 +191,7 @@ fn container_scan_is_spread_over_iterations() {
     }
     for path in ["/c3", "/c499"] {
         member.send(100, ids[0], OpCode::Create, &create(&format!("{path}/child"), 0));
-        member.send(100, ids[0], OpCode::Delete, &PathVersion { path: format!("{path}/child"), version: -1 });
+        member.send(100, ids[0], OpCode::Delete, &PathVersionRequest { path: format!("{path}/child"), version: -1 });
         member.run_until_idle();
     }
     member.replica.config.work_per_iteration = BUDGET;
@@ -212,16 +212,16 @@ fn stall_does_not_expire_active_sessions() {
     let (mut member, session) = TestReplica::connected();
     member.advance_to(3_900);
     member.now.monotonic_ms += 6_500;
-    member.replica.handle(member.now, Input::Tick);
+    member.replica.handle(member.now, ReplicaInput::Tick);
     assert_eq!(member.run_until_idle(), []);
     let at_ms = member.now.monotonic_ms;
     member.advance_to(at_ms + 1_000);
-    member.replica.handle(member.now, Input::Touched(vec![(session, at_ms + 1_000)]));
+    member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms + 1_000)]));
     member.advance_to(at_ms + 4_000);
     assert_eq!(member.run_until_idle(), [], "the session should survive once pings resume");
     member.advance_to(at_ms + 20_000);
     assert!(
-        member.run_until_idle().contains(&Output::Close { conn: CONN }),
+        member.run_until_idle().contains(&ReplicaOutput::Close { conn: CONN }),
         "the session should expire once pings stop"
     );
 }

@@ -61,7 +61,8 @@ impl KerberosEnvironment {
 mod tests {
     use super::*;
 
-    /// Without this check, the library would silently use the system's keytab.
+    /// A configured keytab that is not set in `KRB5_KTNAME` must be an error. Otherwise the Kerberos library would
+    /// silently use the system's keytab.
     #[test]
     fn keytab_missing_from_the_environment_is_an_error() {
         assert_eq!(KerberosEnvironment::default().with_initiator(&KerberosConfig::default()).check(), Ok(()));

@@ -9,7 +9,8 @@ pub enum KerberosError {
     NotBuilt,
     /// The settings name a file, but the matching environment variable does not point to it.
     #[error(
-        "the Kerberos library locates its files through environment variables: start this program with {variable}={value}"
+        "the Kerberos library locates its files through environment variables: start this program with \
+         {variable}={value}"
     )]
     Environment {
         /// The name of the environment variable.
@@ -22,12 +23,14 @@ pub enum KerberosError {
     Credentials(String),
     /// The KDC did not issue a ticket for the peer. Holds the library's error message.
     #[error(
-        "no Kerberos ticket for the peer: {0}; check krb5.conf, and zookeeper.server.principal or quorum.auth.kerberos.servicePrincipal"
+        "no Kerberos ticket for the peer: {0}; check krb5.conf, and zookeeper.server.principal or \
+         quorum.auth.kerberos.servicePrincipal"
     )]
     Ticket(String),
     /// The peer's token was rejected. Holds the reason.
     #[error(
-        "the peer's Kerberos token was rejected: {0}; both JAAS files must use Krb5LoginModule, and the server's keyTab must have the current key of the requested principal"
+        "the peer's Kerberos token was rejected: {0}; both JAAS files must use Krb5LoginModule, and the \
+         server's keyTab must have the current key of the requested principal"
     )]
     Token(String),
 }

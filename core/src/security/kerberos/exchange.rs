@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 
 use super::environment::KerberosEnvironment;
 use super::error::KerberosError;
-use super::{GssContext, TargetName};
+use super::{GssContext, GssTargetName};
 use crate::security::sasl::{KerberosConfig, SaslService};
 use crate::wire::Secret;
 
@@ -40,8 +40,8 @@ impl GssInitiator {
         let (principal, name, host) = (settings.principal.clone(), &settings.server_principal, host.to_lowercase());
         // As in ZooKeeper, clients canonicalise the host name, and ensemble members use it as configured.
         let target = match (service, name.strip_suffix("/_HOST")) {
-            (SaslService::Clients, Some(name)) => TargetName::Service(format!("{name}@{host}")),
-            _ => TargetName::Principal(name.replace("/_HOST", &format!("/{host}"))),
+            (SaslService::Clients, Some(name)) => GssTargetName::Service(format!("{name}@{host}")),
+            _ => GssTargetName::Principal(name.replace("/_HOST", &format!("/{host}"))),
         };
         let (context, token) =
             run_blocking(&INITIATOR_PERMITS, move || GssContext::initiate(principal.as_deref(), &target)).await?;

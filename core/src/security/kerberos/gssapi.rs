@@ -7,7 +7,7 @@ use libgssapi::error::Error;
 use libgssapi::name::Name;
 use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_KRB5_PRINCIPAL, OidSet};
 
-use super::TargetName;
+use super::GssTargetName;
 use super::error::KerberosError;
 use crate::wire::Secret;
 
@@ -20,11 +20,11 @@ pub(super) enum GssContext {
 
 impl GssContext {
     /// Gets a ticket for `target`, and returns the initiator context with its first token.
-    pub(super) fn initiate(own: Option<&str>, target: &TargetName) -> Result<(Self, Secret), KerberosError> {
+    pub(super) fn initiate(own: Option<&str>, target: &GssTargetName) -> Result<(Self, Secret), KerberosError> {
         let failed = |error| KerberosError::Ticket(error_message(error));
         let target = match target {
-            TargetName::Service(name) => Name::new(name.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)),
-            TargetName::Principal(name) => principal(name),
+            GssTargetName::Service(name) => Name::new(name.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)),
+            GssTargetName::Principal(name) => principal(name),
         };
         let own = credentials(own, CredUsage::Initiate)?;
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;

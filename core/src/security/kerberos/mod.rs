@@ -41,7 +41,7 @@ pub(crate) use exchange::{AcceptStep, GssAcceptor, GssInitiator};
 
 /// The name of the server that an initiator authenticates to.
 #[cfg_attr(not(feature = "kerberos"), expect(dead_code, reason = "only the GSSAPI backend reads it"))]
-enum TargetName {
+enum GssTargetName {
     /// A host-based service name, `service@host`. `krb5.conf` determines the canonical host name and the realm.
     Service(String),
     /// A literal principal name.

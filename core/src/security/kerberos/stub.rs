@@ -1,6 +1,6 @@
 //! Stub GSSAPI context for builds without the `kerberos` feature. Its constructors always fail.
 
-use super::TargetName;
+use super::GssTargetName;
 use super::error::KerberosError;
 use crate::wire::Secret;
 
@@ -8,7 +8,7 @@ use crate::wire::Secret;
 pub(super) struct GssContext(std::convert::Infallible);
 
 impl GssContext {
-    pub(super) fn initiate(_: Option<&str>, _: &TargetName) -> Result<(Self, Secret), KerberosError> {
+    pub(super) fn initiate(_: Option<&str>, _: &GssTargetName) -> Result<(Self, Secret), KerberosError> {
         Err(KerberosError::NotBuilt)
     }
 

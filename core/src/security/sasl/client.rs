@@ -6,18 +6,18 @@ use subtle::ConstantTimeEq;
 
 use super::SaslService;
 use super::digest::{DigestInput, NONCE_COUNT};
-use super::directives::{Directives, quoted};
+use super::directives::{DigestDirectives, quoted};
 use crate::wire::Secret;
 
 /// A user name and password for SASL DIGEST-MD5. The `Debug` output omits the password.
 ///
 /// ```
-/// use menagerie_core::security::sasl::Login;
-/// let login = Login::new("app", "secret");
-/// assert_eq!(format!("{login:?}"), r#"Login { user: "app", .. }"#);
+/// use menagerie_core::security::sasl::DigestLogin;
+/// let login = DigestLogin::new("app", "secret");
+/// assert_eq!(format!("{login:?}"), r#"DigestLogin { user: "app", .. }"#);
 /// ```
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct DigestLogin {
     user: String,
     password: Secret,
 }
@@ -25,7 +25,8 @@ pub struct Login {
 /// Error for a server challenge that is malformed or uses unsupported options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the server's SASL challenge is not DIGEST-MD5 with qop `auth`: the JAAS files of both sides must use the same login module"
+    "the server's SASL challenge is not DIGEST-MD5 with qop `auth`: the JAAS files of both sides must use the \
+     same login module"
 )]
 pub struct BadChallenge;
 
@@ -38,10 +39,10 @@ pub struct DigestResponse {
     expected: String,
 }
 
-impl Login {
+impl DigestLogin {
     /// Creates credentials from a user name and a password.
     pub fn new(user: impl Into<String>, password: impl Into<Secret>) -> Self {
-        Login { user: user.into(), password: password.into() }
+        DigestLogin { user: user.into(), password: password.into() }
     }
 
     /// Returns the user name.
@@ -63,7 +64,7 @@ impl Login {
         challenge: &[u8],
         cnonce: &str,
     ) -> Result<DigestResponse, BadChallenge> {
-        let directives = Directives::parse(challenge).map_err(|_| BadChallenge)?;
+        let directives = DigestDirectives::parse(challenge).map_err(|_| BadChallenge)?;
         let nonce = directives.get("nonce").ok_or(BadChallenge)?;
         let offers_auth =
             directives.get("qop").is_none_or(|offered| offered.split(',').any(|qop| qop.trim() == "auth"));
@@ -96,15 +97,15 @@ impl Login {
 impl DigestResponse {
     /// Returns whether the server's final token proves that the server knows the password.
     pub fn is_confirmed_by(&self, token: &[u8]) -> bool {
-        let directives = Directives::parse(token).ok();
+        let directives = DigestDirectives::parse(token).ok();
         let proof = directives.as_ref().and_then(|directives| directives.get("rspauth")).unwrap_or_default();
         proof.as_bytes().ct_eq(self.expected.as_bytes()).into()
     }
 }
 
-impl fmt::Debug for Login {
+impl fmt::Debug for DigestLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
+        f.debug_struct("DigestLogin").field("user", &self.user).finish_non_exhaustive()
     }
 }
 

@@ -4,9 +4,9 @@
 //! ```text
 //!                   client               server
 //!                     | -- empty token --> |
-//!                     | <----- nonce ----- |  Challenge::token
-//!      Login::respond | ---- response ---> |  Challenge::verify
-//!     is_confirmed_by | <---- rspauth ---- |  Authenticated::token
+//!                     | <----- nonce ----- |  DigestChallenge::token
+//!             respond | ---- response ---> |  DigestChallenge::verify
+//!     is_confirmed_by | <---- rspauth ---- |  AuthenticatedUser::token
 //! ```
 //!
 //! Each side proves that it knows the password without sending it. Later traffic is neither encrypted nor signed, so
@@ -21,16 +21,16 @@ mod jaas;
 mod kerberos;
 mod server;
 
-pub use client::Login;
-pub use jaas::{Jaas, JaasError};
+pub use client::DigestLogin;
+pub use jaas::{JaasConfig, JaasError};
 pub use kerberos::KerberosConfig;
-pub use server::Users;
+pub use server::SaslUsers;
 
 // The exchange itself is public only for the fuzz targets and the integration tests.
 #[doc(hidden)]
 pub use client::{BadChallenge, DigestResponse};
 #[doc(hidden)]
-pub use server::{Authenticated, Challenge, DigestError};
+pub use server::{AuthenticatedUser, DigestChallenge, DigestError};
 
 /// The service that a peer authenticates to. Its realm and URI are inputs to the digest, so a response for one service
 /// is invalid for the other.

@@ -7,14 +7,14 @@ use subtle::ConstantTimeEq;
 
 use super::SaslService;
 use super::digest::{DigestInput, NONCE_COUNT};
-use super::directives::{Directives, quoted};
+use super::directives::{DigestDirectives, quoted};
 use crate::wire::Secret;
 
 /// The accepted users and their passwords. The `Debug` output shows only the names.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Users(BTreeMap<String, Secret>);
+pub struct SaslUsers(BTreeMap<String, Secret>);
 
-impl Users {
+impl SaslUsers {
     /// Adds a user, or replaces an existing user's password.
     pub fn set(&mut self, user: impl Into<String>, password: impl Into<Secret>) {
         self.0.insert(user.into(), password.into());
@@ -36,13 +36,13 @@ impl Users {
     }
 }
 
-impl<U: Into<String>, P: Into<Secret>> FromIterator<(U, P)> for Users {
+impl<U: Into<String>, P: Into<Secret>> FromIterator<(U, P)> for SaslUsers {
     fn from_iter<I: IntoIterator<Item = (U, P)>>(users: I) -> Self {
-        Users(users.into_iter().map(|(user, password)| (user.into(), password.into())).collect())
+        SaslUsers(users.into_iter().map(|(user, password)| (user.into(), password.into())).collect())
     }
 }
 
-impl fmt::Debug for Users {
+impl fmt::Debug for SaslUsers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
@@ -50,14 +50,14 @@ impl fmt::Debug for Users {
 
 /// A single-use DIGEST-MD5 challenge.
 #[derive(Debug)]
-pub struct Challenge {
+pub struct DigestChallenge {
     service: SaslService,
     nonce: String,
 }
 
 /// The result of a successful DIGEST-MD5 authentication.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Authenticated {
+pub struct AuthenticatedUser {
     /// The authenticated user. Any authorization identity (`authzid`) in the response is ignored.
     pub user: String,
     /// The `rspauth` token to send back, which proves that the server also knows the password.
@@ -79,11 +79,11 @@ pub enum DigestError {
     WrongPassword(String),
 }
 
-impl Challenge {
+impl DigestChallenge {
     /// Creates a challenge. `nonce` must be random and never reused, because an attacker could obtain the response to a
     /// predictable nonce in advance.
     pub fn new(service: SaslService, nonce: impl Into<String>) -> Self {
-        Challenge { service, nonce: nonce.into() }
+        DigestChallenge { service, nonce: nonce.into() }
     }
 
     /// Returns the challenge token to send to the client.
@@ -96,9 +96,9 @@ impl Challenge {
     ///
     /// # Errors
     /// [`DigestError`] with the reason. The challenge is consumed either way.
-    pub fn verify(self, answer: &[u8], users: &Users) -> Result<Authenticated, DigestError> {
+    pub fn verify(self, answer: &[u8], users: &SaslUsers) -> Result<AuthenticatedUser, DigestError> {
         let directives =
-            Directives::parse(answer).map_err(|_| DigestError::Malformed("cannot parse the directives"))?;
+            DigestDirectives::parse(answer).map_err(|_| DigestError::Malformed("cannot parse the directives"))?;
         let required = |key, reason| directives.get(key).ok_or(DigestError::Malformed(reason));
         let user = required("username", "no username")?;
         let cnonce = required("cnonce", "no cnonce")?;
@@ -120,12 +120,12 @@ impl Challenge {
         match password {
             None => Err(DigestError::UnknownUser(user.to_owned())),
             Some(_) if !is_valid => Err(DigestError::WrongPassword(user.to_owned())),
-            Some(_) => Ok(Authenticated { user: user.to_owned(), token }),
+            Some(_) => Ok(AuthenticatedUser { user: user.to_owned(), token }),
         }
     }
 
     /// Checks that the response belongs to this challenge and requests only options that were offered.
-    fn check(&self, directives: &Directives, uri: &str) -> Result<(), DigestError> {
+    fn check(&self, directives: &DigestDirectives, uri: &str) -> Result<(), DigestError> {
         let reason = if directives.get("nonce") != Some(&self.nonce) {
             "wrong nonce"
         } else if directives.get("nc").is_some_and(|count| count != NONCE_COUNT) {
@@ -146,10 +146,10 @@ impl Challenge {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::super::Login;
+    use super::super::DigestLogin;
     use super::*;
 
-    fn users() -> Users {
+    fn users() -> SaslUsers {
         [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")].into_iter().collect()
     }
 
@@ -157,8 +157,8 @@ mod tests {
     fn correct_password_authenticates_both_sides() {
         for service in [SaslService::Clients, SaslService::Members] {
             for (user, password) in [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")] {
-                let challenge = Challenge::new(service, "N1");
-                let answer = Login::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
+                let challenge = DigestChallenge::new(service, "N1");
+                let answer = DigestLogin::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
                 let authenticated = challenge.verify(&answer.token, &users()).unwrap();
                 assert_eq!(authenticated.user, user);
                 assert!(answer.is_confirmed_by(&authenticated.token) && !answer.is_confirmed_by(b"rspauth=00"));
@@ -168,23 +168,24 @@ mod tests {
 
     #[test]
     fn invalid_responses_are_rejected() {
-        let rejection = |login: Login, service, nonce| {
-            let issued = Challenge::new(SaslService::Clients, "N1");
-            let answer = login.respond(service, &Challenge::new(SaslService::Clients, nonce).token(), "C1").unwrap();
+        let rejection = |login: DigestLogin, service, nonce| {
+            let issued = DigestChallenge::new(SaslService::Clients, "N1");
+            let answer =
+                login.respond(service, &DigestChallenge::new(SaslService::Clients, nonce).token(), "C1").unwrap();
             issued.verify(&answer.token, &users()).unwrap_err()
         };
-        let bob = || Login::new("bob", "secret");
+        let bob = || DigestLogin::new("bob", "secret");
         assert_eq!(
-            rejection(Login::new("bob", "x"), SaslService::Clients, "N1"),
+            rejection(DigestLogin::new("bob", "x"), SaslService::Clients, "N1"),
             DigestError::WrongPassword("bob".into())
         );
         assert_eq!(
-            rejection(Login::new("eve", ""), SaslService::Clients, "N1"),
+            rejection(DigestLogin::new("eve", ""), SaslService::Clients, "N1"),
             DigestError::UnknownUser("eve".into())
         );
         assert_eq!(rejection(bob(), SaslService::Clients, "N2"), DigestError::Malformed("wrong nonce"));
         assert_eq!(rejection(bob(), SaslService::Members, "N1"), DigestError::Malformed("wrong digest-uri"));
-        let verify = |answer: &[u8]| Challenge::new(SaslService::Clients, "N1").verify(answer, &users());
+        let verify = |answer: &[u8]| DigestChallenge::new(SaslService::Clients, "N1").verify(answer, &users());
         assert!(verify(b"").is_err() && verify(b"username=\"bob\"").is_err());
     }
 
@@ -201,18 +202,21 @@ mod tests {
             uri: SaslService::Clients.uri(),
         };
         let answer = format!(
-            "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"N1\",nc=00000001,cnonce=\"C1\",digest-uri=\"zookeeper/zk-sasl-md5\",\
-             response={},authzid=\"super\"",
+            "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"N1\",nc=00000001,cnonce=\"C1\",\
+             digest-uri=\"zookeeper/zk-sasl-md5\",response={},authzid=\"super\"",
             digest.client_response()
         );
-        assert_eq!(Challenge::new(SaslService::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user, "bob");
+        assert_eq!(
+            DigestChallenge::new(SaslService::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
+            "bob"
+        );
     }
 
     /// Replays an exchange recorded between the Java client and server of ZooKeeper 3.8.0.
     #[test]
     fn accepts_a_recorded_java_exchange() {
         let nonce = "E2aY43GDU9ifdxSyNhcLfuiZZR84ajIsaZYOI0dz";
-        let challenge = Challenge::new(SaslService::Clients, nonce);
+        let challenge = DigestChallenge::new(SaslService::Clients, nonce);
         let issued = format!("realm=\"zk-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
         assert_eq!(*challenge.token(), *issued.as_bytes());
         let answer = format!(
@@ -229,7 +233,7 @@ mod tests {
 
     #[test]
     fn no_secret_is_printed() {
-        let shown = format!("{:?}{:?}", users(), Challenge::new(SaslService::Clients, "N1").token());
+        let shown = format!("{:?}{:?}", users(), DigestChallenge::new(SaslService::Clients, "N1").token());
         assert!(shown.contains("bob") && !shown.contains("secret") && !shown.contains("N1"), "{shown}");
     }
 }

@@ -9,7 +9,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::error::TlsError;
 use super::provider::{provider, versions};
 use super::settings::{CertificateStore, ClientAuth, TlsConfig};
@@ -86,12 +86,13 @@ fn identity(store: &CertificateStore, provider: &CryptoProvider) -> Result<Arc<S
         .ok_or_else(|| content_error("it has no private key: a key store needs both the key and its certificate"))?;
     let certificate = chain
         .first()
-        .and_then(Certificate::parse)
+        .and_then(ParsedCertificate::parse)
         .ok_or_else(|| content_error("it has a private key but no certificate for it"))?;
     let key = provider.key_provider.load_private_key(key).map_err(|error| content_error(&error.to_string()))?;
     if key.public_key().is_some_and(|public| public != certificate.key()) {
         return Err(content_error(
-            "its first certificate does not match its private key: put the key's certificate first, followed by its issuers",
+            "its first certificate does not match its private key: put the key's certificate first, followed \
+             by its issuers",
         ));
     }
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))

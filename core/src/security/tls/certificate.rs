@@ -23,7 +23,7 @@ pub(super) enum CertificateUsage {
 }
 
 /// A parsed X.509 certificate.
-pub(super) struct Certificate<'a>(X509Certificate<'a>);
+pub(super) struct ParsedCertificate<'a>(X509Certificate<'a>);
 
 /// The host names and IP addresses that a certificate is valid for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,10 +34,10 @@ pub(super) struct CertificateNames {
     pub(super) common_name: Option<String>,
 }
 
-impl<'a> Certificate<'a> {
+impl<'a> ParsedCertificate<'a> {
     /// Parses a DER certificate, or returns `None` if it is malformed.
     pub(super) fn parse(der: &'a CertificateDer<'_>) -> Option<Self> {
-        X509Certificate::from_der(der).ok().map(|(_, certificate)| Certificate(certificate))
+        X509Certificate::from_der(der).ok().map(|(_, certificate)| ParsedCertificate(certificate))
     }
 
     /// Returns the subject in Java's format (RFC 2253).
@@ -111,7 +111,7 @@ impl<'a> Certificate<'a> {
 
     /// Returns whether the certificate names `issuer` as its issuer and has a valid signature from it, made with a
     /// supported algorithm.
-    pub(super) fn is_signed_by(&self, issuer: &Certificate<'_>) -> bool {
+    pub(super) fn is_signed_by(&self, issuer: &ParsedCertificate<'_>) -> bool {
         let (signed, algorithm_oid) = (&self.0.tbs_certificate, self.0.tbs_certificate.signature.algorithm.as_bytes());
         // Skip the two bytes of DER tag and length that precede the algorithm's OID.
         let mut candidates = algorithms()

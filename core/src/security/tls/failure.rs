@@ -91,10 +91,17 @@ impl fmt::Display for TlsFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Other => "the TLS handshake failed",
-            Self::NotTls => "the peer does not use TLS: set zookeeper.client.secure on a client or sslQuorum on a member, or portUnification to accept both",
-Self::Closed => "the peer closed the connection during the TLS handshake: check that the port is its secureClientPort or that it has sslQuorum set, then check the local keyStore and the peer's log",
+            Self::NotTls => {
+                "the peer does not use TLS: set zookeeper.client.secure on a client or sslQuorum \
+                 on a member, or portUnification to accept both"
+            }
+            Self::Closed => {
+                "the peer closed the connection during the TLS handshake: check that the port is its \
+                 secureClientPort or that it has sslQuorum set, then check the local keyStore and the peer's log"
+            }
             Self::Incompatible => {
-                "no TLS version or cipher suite in common with the peer: check enabledProtocols and ciphersuites on both sides"
+                "no TLS version or cipher suite in common with the peer: check enabledProtocols and \
+                 ciphersuites on both sides"
             }
             Self::NoCertificate => "the peer presented no certificate: configure its keyStore, or relax clientAuth",
             Self::UnknownIssuer => {
@@ -103,11 +110,16 @@ Self::Closed => "the peer closed the connection during the TLS handshake: check 
             Self::OutOfDate => "the peer's certificate has expired or is not valid yet: renew it, or check the clocks",
             Self::Revoked => "the peer's certificate is revoked by the list in crlFile: issue a new one",
             Self::WrongName => {
-                "the peer's certificate does not match its host: add the host to the certificate, or set hostnameVerification to false"
+                "the peer's certificate does not match its host: add the host to the certificate, or set \
+                 hostnameVerification to false"
             }
-            Self::WrongPurpose => "the key usage of the peer's certificate does not allow this use: its keyStore needs a certificate with digitalSignature, and serverAuth or clientAuth",
+            Self::WrongPurpose => {
+                "the key usage of the peer's certificate does not allow this use: its \
+                 keyStore needs a certificate with digitalSignature, and serverAuth or clientAuth"
+            }
             Self::Refused => {
-                "the peer rejected the local certificate or requires one: check the local keyStore, and the peer's trustStore and log"
+                "the peer rejected the local certificate or requires one: check the local keyStore, and the \
+                 peer's trustStore and log"
             }
         })
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 
-use super::certificate::{Certificate, CertificateUsage};
+use super::certificate::{CertificateUsage, ParsedCertificate};
 use super::store::{jks, pem};
 use super::trust::TrustStore;
 use crate::wire::Secret;
@@ -22,7 +22,7 @@ pub fn decode(bytes: &[u8]) {
     certificates.extend(stores.iter().flat_map(|store| &store.certificates).take(4).cloned());
     let now = UnixTime::since_unix_epoch(Duration::from_hours(530_000));
     while let Some(own) = certificates.pop() {
-        let Some(read) = Certificate::parse(&own) else { continue };
+        let Some(read) = ParsedCertificate::parse(&own) else { continue };
         let _ = (read.subject(), read.uri(), read.names().matches_host("zk1.example.org"));
         let is_trusted = |by| {
             TrustStore::new(by, &stores[1].revocations)

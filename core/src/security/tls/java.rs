@@ -23,7 +23,8 @@ const PROTOCOLS: &str = "TLSv1.3, TLSv1.2, or both separated by a comma: older v
 const NO_BCFKS: &str =
     "PEM, PKCS12 or JKS: BCFKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`";
 const NO_SUPPLIER: &str = "an empty value: Menagerie cannot load a Java class; use the other ssl settings instead";
-const NO_ONLINE_REVOCATION: &str = "false: Menagerie does not fetch revocation data from the network; set crlFile to a PEM file with the revocation lists";
+const NO_ONLINE_REVOCATION: &str = "false: Menagerie does not fetch revocation data from the network; set \
+    crlFile to a PEM file with the revocation lists";
 const ONLY_X509_PROVIDER: &str = "x509: any other provider is a Java class, which Menagerie cannot load";
 const SSL_PROVIDER_IGNORED: &str = "has no effect: it selects a Java TLS library";
 const REVERSE_DNS_IGNORED: &str =

@@ -16,7 +16,7 @@ use crate::wire::Secret;
 /// ```
 ///
 /// Files may be PEM, PKCS#12 or JKS; the format is detected from the contents, not the file name. They are read when
-/// the first connection is made and reloaded when they change, so certificates can be rotated without a restart.
+/// the client or server starts and reloaded when they change, so certificates can be rotated without a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
     /// `keyStore.*`: the local private key and its certificate chain.

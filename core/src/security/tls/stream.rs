@@ -11,7 +11,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::build;
-use super::certificate::{Certificate, CertificateNames};
+use super::certificate::{CertificateNames, ParsedCertificate};
 use super::error::TlsError;
 use super::failure::TlsFailure;
 use super::reload::ReloadingConfig;
@@ -90,7 +90,7 @@ pub(crate) fn peer_certificate(stream: &TlsStream) -> Option<&CertificateDer<'st
 /// Returns the certificate's identity for ACLs: the first URI among its alternative names if `by_uri` is set, otherwise
 /// its subject in Java's format.
 pub(crate) fn certificate_identity(certificate: &CertificateDer<'_>, by_uri: bool) -> Option<String> {
-    let certificate = Certificate::parse(certificate)?;
+    let certificate = ParsedCertificate::parse(certificate)?;
     if by_uri { certificate.uri() } else { Some(certificate.subject()) }
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn certificate_matches_peer(
     address: IpAddr,
     hosts: &[String],
 ) -> bool {
-    let names = Certificate::parse(certificate).map(|certificate| certificate.names()).unwrap_or_default();
+    let names = ParsedCertificate::parse(certificate).map(|certificate| certificate.names()).unwrap_or_default();
     names.matches_host(&address.to_string())
         || hosts.iter().any(|host| names.matches_host(host))
         || any_resolves_to(&names, address).await

@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::certificate::{Certificate, CertificateUsage};
+use super::certificate::{CertificateUsage, ParsedCertificate};
 use super::provider::algorithms;
 use super::settings::ClientAuth;
 use super::trust::TrustStore;
@@ -38,7 +38,8 @@ impl ServerCertVerifier for PeerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         self.trust.verify(end_entity, intermediates, CertificateUsage::Server, now)?;
         let is_named = || {
-            Certificate::parse(end_entity).is_some_and(|certificate| certificate.names().matches_host(&name.to_str()))
+            ParsedCertificate::parse(end_entity)
+                .is_some_and(|certificate| certificate.names().matches_host(&name.to_str()))
         };
         if self.verify_hostname && !is_named() {
             return Err(CertificateError::NotValidForName.into());
@@ -122,7 +123,7 @@ fn check_tls13(
     certificate: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    match Certificate::parse(certificate).filter(Certificate::is_version_1) {
+    match ParsedCertificate::parse(certificate).filter(ParsedCertificate::is_version_1) {
         Some(v1) => verify_tls13_signature_with_raw_key(message, &v1.key(), signed, &algorithms()),
         None => verify_tls13_signature(message, certificate, signed, &algorithms()),
     }
@@ -134,7 +135,7 @@ fn check_tls12(
     certificate: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let Some(v1) = Certificate::parse(certificate).filter(Certificate::is_version_1) else {
+    let Some(v1) = ParsedCertificate::parse(certificate).filter(ParsedCertificate::is_version_1) else {
         return verify_tls12_signature(message, certificate, signed, &algorithms());
     };
     let mut candidates =

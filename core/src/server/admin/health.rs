@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use hyper::StatusCode;
 
 use super::request::HttpRequest;
-use super::response::{Response, text};
+use super::response::{HttpResponse, text};
 use crate::server::ServerContext;
 use crate::server::telemetry::metrics::BusyTimer;
 
@@ -15,18 +15,18 @@ use crate::server::telemetry::metrics::BusyTimer;
 const STUCK_TICKS: u64 = 10;
 
 /// A check's name and its result, with the reason on failure.
-type HealthCheck = (&'static str, Result<(), String>);
+type HealthCheckResult = (&'static str, Result<(), String>);
 
-pub(super) fn livez(context: &ServerContext, request: &HttpRequest) -> Response {
+pub(super) fn livez(context: &ServerContext, request: &HttpRequest) -> HttpResponse {
     report("livez", &liveness(context), request)
 }
 
-pub(super) fn readyz(context: &ServerContext, request: &HttpRequest) -> Response {
+pub(super) fn readyz(context: &ServerContext, request: &HttpRequest) -> HttpResponse {
     report("readyz", &readiness(context), request)
 }
 
 /// Runs the liveness checks. Loss of quorum is not one of them: restarting the remaining members would make it worse.
-fn liveness(context: &ServerContext) -> Vec<HealthCheck> {
+fn liveness(context: &ServerContext) -> Vec<HealthCheckResult> {
     let check_progress = |busy: &BusyTimer, work: &str| match busy.elapsed_ms(context.clock.monotonic_ms()) {
         ms if ms > STUCK_TICKS * u64::from(context.config.tick_time_ms) => {
             Err(format!("{work} has taken {ms} ms so far"))
@@ -40,7 +40,7 @@ fn liveness(context: &ServerContext) -> Vec<HealthCheck> {
     ]
 }
 
-fn readiness(context: &ServerContext) -> Vec<HealthCheck> {
+fn readiness(context: &ServerContext) -> Vec<HealthCheckResult> {
     let mut checks = liveness(context);
     let serving = match context.mode() {
         _ if context.is_restored() => Err("a backup was restored, and the server is about to restart"),
@@ -58,7 +58,7 @@ fn readiness(context: &ServerContext) -> Vec<HealthCheck> {
     checks
 }
 
-fn report(name: &str, checks: &[HealthCheck], request: &HttpRequest) -> Response {
+fn report(name: &str, checks: &[HealthCheckResult], request: &HttpRequest) -> HttpResponse {
     let passed = checks.iter().all(|(_, result)| result.is_ok());
     if passed && request.query("verbose").is_none() {
         return text(StatusCode::OK, "ok\n");

@@ -18,7 +18,7 @@ pub(super) struct HttpsAcceptor {
 }
 
 impl HttpsAcceptor {
-    /// Loads the certificates. Blocks.
+    /// Creates the acceptor and loads the certificates. Blocks on file I/O.
     pub(super) fn new(config: &ServerConfig) -> Result<Self, TlsError> {
         let client_auth = if config.admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
         let acceptor = ReloadingAcceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;

@@ -15,7 +15,7 @@ use tokio_io_timeout::TimeoutWriter;
 
 use super::AdminState;
 use super::request::{HttpPeer, HttpRequest};
-use super::router::{self, Endpoints};
+use super::router::{self, HttpEndpointSet};
 use crate::server::config::bind;
 use crate::server::frontend::admission::ConnectionLimiter;
 use crate::server::{ServerConfig, ServerError};
@@ -31,7 +31,7 @@ const BACKLOG: u32 = 128;
 pub(super) struct HttpListener {
     pub(super) address: SocketAddr,
     socket: TcpListener,
-    pages: Endpoints,
+    endpoints: HttpEndpointSet,
     idle_timeout: Duration,
     #[cfg(feature = "tls")]
     https: Option<HttpsAcceptor>,
@@ -43,23 +43,28 @@ trait HttpStream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for S {}
 
 impl HttpListener {
-    /// Binds the port and loads the certificates. Blocks.
-    pub(super) fn open(config: &ServerConfig, address: SocketAddr, pages: Endpoints) -> Result<Self, ServerError> {
-        let has_https = pages == Endpoints::All && (config.admin.force_https || config.admin.port_unification);
+    /// Binds the port and, if it serves HTTPS, loads the certificates. Blocks on file I/O.
+    pub(super) fn open(
+        config: &ServerConfig,
+        address: SocketAddr,
+        endpoints: HttpEndpointSet,
+    ) -> Result<Self, ServerError> {
+        let has_https =
+            endpoints == HttpEndpointSet::All && (config.admin.force_https || config.admin.port_unification);
         let bad_tls = |error| ServerError::Tls { prefix: "HTTPS by ssl.quorum", error };
         if has_https && cfg!(not(feature = "tls")) {
             return Err(bad_tls(crate::security::tls::TlsError::NotBuilt));
         }
-        let keys = match pages {
-            Endpoints::All => "admin.serverAddress and admin.serverPort",
-            Endpoints::Monitoring => "metricsProvider.httpHost and metricsProvider.httpPort",
+        let keys = match endpoints {
+            HttpEndpointSet::All => "admin.serverAddress and admin.serverPort",
+            HttpEndpointSet::Monitoring => "metricsProvider.httpHost and metricsProvider.httpPort",
         };
         let bind_error = |source| ServerError::BindAdmin { address, keys, source };
         let socket = bind::listen(address, BACKLOG).map_err(bind_error)?;
         Ok(HttpListener {
             address: SocketAddr::new(address.ip(), socket.local_addr().map_err(bind_error)?.port()),
             socket,
-            pages,
+            endpoints,
             idle_timeout: Duration::from_millis(config.admin.idle_timeout_ms.into()),
             #[cfg(feature = "tls")]
             https: has_https.then(|| HttpsAcceptor::new(config)).transpose().map_err(bad_tls)?,
@@ -68,12 +73,12 @@ impl HttpListener {
 
     /// Accepts connections until the task is cancelled.
     pub(super) async fn run(self, admin: Arc<AdminState>) {
-        match self.pages {
-            Endpoints::All => tracing::info!(address = %self.address, "the HTTP port is open"),
-            Endpoints::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
+        match self.endpoints {
+            HttpEndpointSet::All => tracing::info!(address = %self.address, "the HTTP port is open"),
+            HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
         let max_connections = admin.context.config.admin.max_connections;
-        let admission = ConnectionLimiter::new(max_connections, max_connections.div_ceil(4), 0);
+        let limiter = ConnectionLimiter::new(max_connections, max_connections.div_ceil(4), 0);
         let this = Arc::new(self);
         loop {
             let (stream, remote) = match this.socket.accept().await {
@@ -84,8 +89,12 @@ impl HttpListener {
                     continue;
                 }
             };
-            let Ok(slot) = admission.admit(remote.ip()) else {
-                tracing::warn!(%remote, limit = max_connections, "refusing an HTTP connection: admin.maxConnections reached (one address may use a quarter)");
+            let Ok(permit) = limiter.admit(remote.ip()) else {
+                tracing::warn!(
+                    %remote,
+                    limit = max_connections,
+                    "refusing an HTTP connection: admin.maxConnections reached (one address may use a quarter)"
+                );
                 continue;
             };
             let (this, shared) = (Arc::clone(&this), Arc::clone(&admin));
@@ -93,14 +102,14 @@ impl HttpListener {
                 if let Err(error) = this.serve(shared, stream, remote).await {
                     tracing::debug!(%remote, %error, "HTTP connection failed");
                 }
-                drop(slot);
+                drop(permit);
             });
         }
     }
 
     async fn serve(&self, admin: Arc<AdminState>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let peer = HttpPeer { address, is_tls: false, ids: Vec::new(), hold: OnceLock::new() };
+        let peer = HttpPeer { address, is_tls: false, ids: Vec::new(), pause_guard: OnceLock::new() };
         #[cfg(feature = "tls")]
         if let Some(https) = &self.https
             && tokio::time::timeout(self.idle_timeout, https.uses_tls(&stream)).await??
@@ -113,10 +122,10 @@ impl HttpListener {
     }
 
     async fn serve_http(&self, admin: Arc<AdminState>, stream: Box<dyn HttpStream>, peer: HttpPeer) -> io::Result<()> {
-        let (peer, pages, idle_timeout) = (Arc::new(peer), self.pages, self.idle_timeout);
+        let (peer, endpoints, idle_timeout) = (Arc::new(peer), self.endpoints, self.idle_timeout);
         let service = service_fn(move |request| {
             let (admin, request) = (Arc::clone(&admin), HttpRequest::new(request, Arc::clone(&peer), idle_timeout));
-            async move { Ok::<_, Infallible>(router::route(&admin, pages, request).await) }
+            async move { Ok::<_, Infallible>(router::route(&admin, endpoints, request).await) }
         });
         let mut stream = TimeoutWriter::new(stream);
         stream.set_timeout(Some(idle_timeout));

@@ -20,18 +20,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{ServerConfig, ServerContext, ServerError};
-use commands::AdminCommands;
-use console::Console;
+use commands::AdminCommandRunner;
+use console::WebConsole;
 use listener::HttpListener;
 use prometheus::PrometheusExporter;
-use router::Endpoints;
+use router::HttpEndpointSet;
 
 /// State shared by all HTTP requests to one server.
 struct AdminState {
     context: Arc<ServerContext>,
     exporter: PrometheusExporter,
-    commands: AdminCommands,
-    console: Arc<Console>,
+    commands: AdminCommandRunner,
+    console: Arc<WebConsole>,
 }
 
 /// The configured HTTP listeners, bound but not yet accepting connections.
@@ -41,15 +41,17 @@ pub(super) struct HttpPorts {
 }
 
 impl HttpPorts {
-    /// Binds the ports and loads the certificates. Blocks.
+    /// Binds the configured HTTP ports and loads any HTTPS certificates. Blocks on file I/O.
     ///
     /// # Errors
-    /// [`ServerError::BindAdmin`] if a port cannot be bound, [`ServerError::Tls`] if the certificates are unusable.
+    /// [`ServerError::BindAdmin`] if a port cannot be bound, unless it is the admin port and that is optional.
+    /// [`ServerError::Tls`] if the certificates are unusable.
     pub(super) fn open(config: &ServerConfig) -> Result<Self, ServerError> {
-        let open =
-            |address: Option<_>, pages| address.map(|address| HttpListener::open(config, address, pages)).transpose();
-        let metrics = open(config.admin.metrics_address, Endpoints::Monitoring)?;
-        let admin = match open(config.admin.address, Endpoints::All) {
+        let open = |address: Option<_>, endpoints| {
+            address.map(|address| HttpListener::open(config, address, endpoints)).transpose()
+        };
+        let metrics = open(config.admin.metrics_address, HttpEndpointSet::Monitoring)?;
+        let admin = match open(config.admin.address, HttpEndpointSet::All) {
             Err(error @ ServerError::BindAdmin { .. }) if config.admin.is_optional => {
                 tracing::warn!(%error, "running without the HTTP port");
                 None
@@ -65,8 +67,8 @@ impl HttpPorts {
         let admin = Arc::new(AdminState {
             context: Arc::clone(context),
             exporter: PrometheusExporter::new(context),
-            commands: AdminCommands::new(context),
-            console: Console::new(context),
+            commands: AdminCommandRunner::new(context),
+            console: WebConsole::new(context),
         });
         for listener in [self.admin, self.metrics].into_iter().flatten() {
             admin.spawn(listener.run(Arc::clone(&admin)));

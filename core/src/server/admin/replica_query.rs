@@ -5,15 +5,15 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::server::ServerContext;
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 use crate::zab::LearnerStats;
 
-/// Half of Prometheus' default scrape timeout.
+/// Timeout for a query to the replica thread: half of Prometheus' default scrape timeout.
 const QUERY_TIMEOUT_MS: u64 = 5_000;
 
 /// Sends a query to the replica thread. Returns `None` on timeout. A stuck thread is not queried, so that queries do
 /// not pile up.
-pub(super) async fn query<T>(context: &ServerContext, make_event: fn(oneshot::Sender<T>) -> Event) -> Option<T> {
+pub(super) async fn query<T>(context: &ServerContext, make_event: fn(oneshot::Sender<T>) -> LoopEvent) -> Option<T> {
     let left_ms =
         QUERY_TIMEOUT_MS.checked_sub(context.metrics.in_iteration.elapsed_ms(context.clock.monotonic_ms()))?;
     let (sender, answer) = oneshot::channel();
@@ -23,5 +23,5 @@ pub(super) async fn query<T>(context: &ServerContext, make_event: fn(oneshot::Se
 
 /// Returns the learner statistics if this member is the leader and the replica thread responds in time.
 pub(super) async fn learner_stats(context: &ServerContext) -> Option<LearnerStats> {
-    if context.mode() == Some("leader") { query(context, Event::GetLearnerStats).await? } else { None }
+    if context.mode() == Some("leader") { query(context, LoopEvent::GetLearnerStats).await? } else { None }
 }

@@ -22,7 +22,7 @@ pub(super) struct HttpPeer {
     /// Identities from the client's certificate.
     pub(super) ids: Vec<Id>,
     /// Set by `restore` to keep the replica thread paused until this connection closes.
-    pub(super) hold: OnceLock<PauseGuard>,
+    pub(super) pause_guard: OnceLock<PauseGuard>,
 }
 
 pub(super) struct HttpRequest {
@@ -43,7 +43,7 @@ impl HttpRequest {
         matches!(self.head.method, Method::GET | Method::HEAD)
     }
 
-    /// Returns true if `Host` is an IP address, `localhost`, or a name from the configuration.
+    /// Returns true if `Host` is an IP address, `localhost`, a name in `console.hosts`, or a member's host.
     ///
     /// This prevents DNS rebinding: an attacker can point their own name at this server, but controls none of these.
     pub(super) fn has_known_host(&self, context: &ServerContext) -> bool {

@@ -10,11 +10,11 @@ use hyper::body::{Frame, SizeHint};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use tokio::sync::mpsc;
 
-pub(super) type Response = hyper::Response<ResponseBody>;
+pub(super) type HttpResponse = hyper::Response<ResponseBody>;
 
 /// Builds a response with caching and content-type sniffing disabled.
-pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<ResponseBody>) -> Response {
-    let mut response = Response::new(body.into());
+pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<ResponseBody>) -> HttpResponse {
+    let mut response = HttpResponse::new(body.into());
     *response.status_mut() = status;
     for (name, value) in
         [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")]
@@ -24,11 +24,11 @@ pub(super) fn response(status: StatusCode, content_type: &'static str, body: imp
     response
 }
 
-pub(super) fn text(status: StatusCode, body: impl Into<ResponseBody>) -> Response {
+pub(super) fn text(status: StatusCode, body: impl Into<ResponseBody>) -> HttpResponse {
     response(status, "text/plain; charset=utf-8", body)
 }
 
-pub(super) fn method_not_allowed(allow: &'static str) -> Response {
+pub(super) fn method_not_allowed(allow: &'static str) -> HttpResponse {
     let mut response = text(StatusCode::METHOD_NOT_ALLOWED, format!("allowed methods: {allow}\n"));
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow));
     response

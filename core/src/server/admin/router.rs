@@ -5,18 +5,18 @@ use std::sync::Arc;
 use hyper::{Method, StatusCode};
 
 use super::request::HttpRequest;
-use super::response::{Response, method_not_allowed, text};
+use super::response::{HttpResponse, method_not_allowed, text};
 use super::{AdminState, health};
 
 /// The set of endpoints served on an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Endpoints {
+pub(super) enum HttpEndpointSet {
     All,
     /// Only metrics and health checks.
     Monitoring,
 }
 
-pub(super) async fn route(admin: &Arc<AdminState>, endpoints: Endpoints, request: HttpRequest) -> Response {
+pub(super) async fn route(admin: &Arc<AdminState>, endpoints: HttpEndpointSet, request: HttpRequest) -> HttpResponse {
     if request.head.method == Method::TRACE {
         return text(StatusCode::FORBIDDEN, "TRACE is not allowed\n");
     }
@@ -25,7 +25,7 @@ pub(super) async fn route(admin: &Arc<AdminState>, endpoints: Endpoints, request
         "/metrics" => return admin.exporter.scrape(&admin.context).await,
         "/livez" => return health::livez(&admin.context, &request),
         "/readyz" => return health::readyz(&admin.context, &request),
-        _ if endpoints == Endpoints::Monitoring => return not_found(),
+        _ if endpoints == HttpEndpointSet::Monitoring => return not_found(),
         path if admin.console.serves(path) => return admin.console.handle(request).await,
         _ => {}
     }
@@ -35,6 +35,6 @@ pub(super) async fn route(admin: &Arc<AdminState>, endpoints: Endpoints, request
     not_found()
 }
 
-fn not_found() -> Response {
+fn not_found() -> HttpResponse {
     text(StatusCode::NOT_FOUND, "there is no such page\n")
 }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 pub struct AdminConfig {
     /// `admin.serverAddress`, `admin.serverPort`: the listen address. Port 0 picks a free port.
     pub address: Option<SocketAddr>,
-    /// Whether the server starts without HTTP if the port is in use. True if the port was not configured explicitly.
+    /// Whether the server starts without the admin port if it cannot be bound. True if `admin.serverPort` is not set.
     pub is_optional: bool,
     /// `metricsProvider.httpHost`, `metricsProvider.httpPort`: an additional plain HTTP address that serves only
     /// metrics and health checks.
@@ -36,7 +36,7 @@ pub struct AdminConfig {
     /// `admin.restore.enabled`: allow the super user to restore a backup.
     pub restore_enabled: bool,
     /// The raw configuration keys and values, without secrets, for the commands that display them.
-    pub settings_shown: Vec<(String, String)>,
+    pub displayed_settings: Vec<(String, String)>,
 }
 
 /// Settings for the web console, served at `/console` on the admin port.
@@ -66,7 +66,7 @@ impl Default for AdminConfig {
             snapshot_enabled: true,
             snapshot_interval_s: 10,
             restore_enabled: true,
-            settings_shown: Vec::new(),
+            displayed_settings: Vec::new(),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::directories::disk;
 use crate::properties;
-use crate::wire::ensemble::{Ensemble, Member};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 
 /// `zoo.cfg` keys that are removed when the dynamic configuration is written.
 const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];
@@ -28,13 +28,13 @@ impl DynamicConfigFiles {
     }
 
     /// Writes a proposed membership, including its version, to `<zoo.cfg>.dynamic.next`.
-    pub(crate) fn propose(&self, members: &Ensemble) -> io::Result<()> {
+    pub(crate) fn propose(&self, members: &EnsembleConfig) -> io::Result<()> {
         write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
     }
 
     /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. The previous `zoo.cfg`
     /// is saved as `<zoo.cfg>.bak`.
-    pub(crate) fn activate(&self, members: &Ensemble) -> io::Result<()> {
+    pub(crate) fn activate(&self, members: &EnsembleConfig) -> io::Result<()> {
         let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
         let text = members.to_string();
         let lines = text.lines().filter(|line| !line.starts_with("version="));
@@ -42,13 +42,13 @@ impl DynamicConfigFiles {
         let old = read(&self.config_file)?;
         let has_client_address = members.members.get(&self.server_id).is_some_and(|own| own.client.is_some());
         let dynamic = std::path::absolute(&dynamic)?;
-        let (mut new, earlier) = rewrite(&old, &dynamic, has_client_address)?;
-        if !has_client_address && !names(&new, CLIENT_ADDRESS_KEYS[0])? {
-            new.extend_from_slice(self.previous_client_address_lines(&old, earlier.as_deref()).as_bytes());
+        let (mut new, previous_file) = rewrite(&old, &dynamic, has_client_address)?;
+        if !has_client_address && !has_key(&new, CLIENT_ADDRESS_KEYS[0])? {
+            new.extend_from_slice(self.previous_client_address_lines(&old, previous_file.as_deref()).as_bytes());
         }
         write(&self.path_with_suffix(".bak"), &old)?;
         write(&self.config_file, &new)?;
-        for superseded in earlier.into_iter().chain([self.path_with_suffix(".dynamic.next")]) {
+        for superseded in previous_file.into_iter().chain([self.path_with_suffix(".dynamic.next")]) {
             // Ignore errors: the file may not exist, and a leftover file is harmless.
             if superseded != dynamic {
                 let _ = disk().remove(&superseded);
@@ -59,11 +59,11 @@ impl DynamicConfigFiles {
 
     /// Returns `clientPort` and `clientPortAddress` lines for the client address in the previous server list, read from
     /// the old dynamic file or from `zoo.cfg`. Without them the next start would have no client address.
-    fn previous_client_address_lines(&self, zoo_cfg: &[u8], earlier: Option<&Path>) -> String {
-        let list = earlier.map_or_else(|| Ok(zoo_cfg.to_vec()), read).unwrap_or_default();
+    fn previous_client_address_lines(&self, zoo_cfg: &[u8], previous_file: Option<&Path>) -> String {
+        let list = previous_file.map_or_else(|| Ok(zoo_cfg.to_vec()), read).unwrap_or_default();
         let lines = properties::parse(&list).unwrap_or_default();
         let own = lines.iter().rfind(|line| line.key == format!("server.{}", self.server_id));
-        let client = own.and_then(|own| own.value.parse::<Member>().ok()?.client);
+        let client = own.and_then(|own| own.value.parse::<ConfiguredMember>().ok()?.client);
         client.map(|at| format!("clientPort={}\nclientPortAddress={}\n", at.port, at.host)).unwrap_or_default()
     }
 
@@ -83,11 +83,11 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
             || (has_client_address && CLIENT_ADDRESS_KEYS.contains(&key))
     };
     let removed_lines: BTreeSet<usize> = properties.iter().filter(|p| is_removed(&p.key)).map(|p| p.line).collect();
-    let earlier = properties.iter().rfind(|p| p.key == "dynamicConfigFile").map(|p| PathBuf::from(&p.value));
-    let (mut new, mut continues) = (Vec::with_capacity(old.len()), false);
+    let previous_file = properties.iter().rfind(|p| p.key == "dynamicConfigFile").map(|p| PathBuf::from(&p.value));
+    let (mut new, mut is_continuation) = (Vec::with_capacity(old.len()), false);
     for (index, line) in old.split_inclusive(|byte| *byte == b'\n').enumerate() {
-        if continues || removed_lines.contains(&(index + 1)) {
-            continues = ends_in_continuation(line);
+        if is_continuation || removed_lines.contains(&(index + 1)) {
+            is_continuation = ends_in_continuation(line);
         } else {
             new.extend_from_slice(line);
         }
@@ -102,10 +102,10 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
         )
     })?;
     new.extend_from_slice(format!("dynamicConfigFile={name}\n").as_bytes());
-    Ok((new, earlier))
+    Ok((new, previous_file))
 }
 
-fn names(text: &[u8], key: &str) -> io::Result<bool> {
+fn has_key(text: &[u8], key: &str) -> io::Result<bool> {
     Ok(properties::parse(text).map_err(io::Error::other)?.iter().any(|property| property.key == key))
 }
 
@@ -157,7 +157,7 @@ mod tests {
             (0x1_0000_0007, "server.1=a:1:9;2186"),
         ] {
             let list = format!("{text}\nserver.4=d:1:2\nserver.5=e:1:2");
-            let members = Ensemble { version, ..list.parse().unwrap() };
+            let members = EnsembleConfig { version, ..list.parse().unwrap() };
             files.propose(&members).unwrap();
             files.activate(&members).unwrap();
             let read = zoo_cfg::load(&config, "").unwrap();
@@ -181,8 +181,10 @@ mod tests {
         std::fs::write(directory.path().join("myid"), "1").unwrap();
         let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;127.0.0.1:2187");
         std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
-        let members =
-            Ensemble { version: 1, ..CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "").parse().unwrap() };
+        let members = EnsembleConfig {
+            version: 1,
+            ..CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "").parse().unwrap()
+        };
         DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
         let read = zoo_cfg::load(&config, "").unwrap();
         assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));

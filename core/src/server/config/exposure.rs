@@ -1,4 +1,4 @@
-//! Logs a startup warning if unauthenticated network clients can modify the root znode.
+//! Logs a startup warning if unauthenticated network clients can create or delete top-level znodes.
 
 use std::net::SocketAddr;
 
@@ -11,15 +11,16 @@ use crate::wire::Perms;
 /// The permissions that let a client create or delete children of the root, directly or by changing its ACL.
 const MODIFY_PERMS: Perms = Perms::CREATE.union(Perms::DELETE).union(Perms::ADMIN);
 
-/// Logs a warning if unauthenticated clients on other machines can modify the root. `plain` is the plaintext client
-/// address.
+/// Logs a warning if unauthenticated clients on other machines can create or delete children of `/`, or change its ACL.
+/// `plain` is the address on which the server accepts plaintext client connections.
 pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &DataTree) {
     if let Some(address) = addresses_without_client_auth(config, plain).find(|address| is_open(config, *address, tree))
     {
         tracing::warn!(
             %address,
-            "any client that reaches this address can create and delete znodes below /: set an ACL on / (`menagerie cli setAcl /`), require authentication \
-             (sessionRequireClientSASLAuth), or restrict network access"
+            "any client that reaches this address can create and delete znodes below /: set an ACL on / \
+             (`menagerie cli setAcl /`), require authentication (sessionRequireClientSASLAuth), or restrict \
+             network access"
         );
     }
 }

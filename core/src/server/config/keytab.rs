@@ -33,7 +33,7 @@ fn acceptor_settings(config: &ServerConfig) -> Vec<&KerberosConfig> {
 }
 
 fn quorum_settings(config: &ServerConfig) -> Option<(&KerberosConfig, &KerberosConfig)> {
-    match &config.quorum.logins.as_ref()?.mechanism {
+    match &config.quorum.auth.as_ref()?.mechanism {
         QuorumAuthMechanism::Kerberos { server, learner } => Some((server, learner)),
         QuorumAuthMechanism::Passwords { .. } => None,
     }

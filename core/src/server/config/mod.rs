@@ -26,9 +26,9 @@ pub(crate) use server::ServerConfig;
 
 pub use admin::{AdminConfig, ConsoleConfig};
 pub use audit::{AuditConfig, AuditFormat};
-pub use quorum_auth::{QuorumAuth, QuorumAuthMechanism};
+pub use quorum_auth::{QuorumAuthConfig, QuorumAuthMechanism};
 pub use throttle::{SessionThrottleConfig, ThrottleConfig};
-pub use tls::{CertificateId, ServerTlsConfig};
+pub use tls::{CertificateIdField, ServerTlsConfig};
 
 /// The client port used by the development server and all examples.
 #[doc(hidden)]
@@ -54,7 +54,7 @@ pub struct QuorumConfig {
     /// `fastleader.maxNotificationInterval`, in milliseconds: the maximum backoff before resending a vote.
     pub max_notification_ms: u32,
     /// `quorum.auth.*`: authentication between members. `None` disables it.
-    pub logins: Option<QuorumAuth>,
+    pub auth: Option<QuorumAuthConfig>,
     /// `leaderServes`: whether the leader accepts client connections.
     pub leader_serves: bool,
     /// `commitLogCount`: the number of recent transactions kept in memory to sync slightly lagging learners.
@@ -82,7 +82,7 @@ impl Default for QuorumConfig {
             leader_connect_limit_ticks: None,
             min_notification_ms: 200,
             max_notification_ms: 60_000,
-            logins: None,
+            auth: None,
             leader_serves: true,
             commit_log_count: 500,
             snapshot_size_factor: 0.33,
@@ -106,18 +106,18 @@ pub enum PurgeInterval {
 
 /// The set of enabled four-letter words (`4lw.commands.whitelist`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FourLetterWords {
+pub struct FourLetterWhitelist {
     listed: Vec<String>,
 }
 
-impl Default for FourLetterWords {
+impl Default for FourLetterWhitelist {
     /// Enables only `srvr`, as ZooKeeper does.
     fn default() -> Self {
         Self::parse("srvr")
     }
 }
 
-impl FourLetterWords {
+impl FourLetterWhitelist {
     /// Parses a `4lw.commands.whitelist` value: a comma-separated list of words, or `*` for all.
     pub fn parse(list: &str) -> Self {
         let words = list.split(',').map(str::trim).filter(|word| !word.is_empty());
@@ -159,7 +159,7 @@ pub enum ConfigError {
     /// `dataDir` is not accessible, so the server cannot even check for `myid`.
     #[error("cannot use the data directory {}: {source}; check its owner and permissions", directory.display())]
     DataDir {
-        /// The directory.
+        /// The data directory.
         directory: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -167,7 +167,7 @@ pub enum ConfigError {
     /// A configuration file could not be read.
     #[error("cannot read {}: {source}", file.display())]
     Read {
-        /// The file.
+        /// The file that could not be read.
         file: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -175,15 +175,16 @@ pub enum ConfigError {
     /// A configuration file generated from environment variables could not be written.
     #[error("cannot write {}: {source}; mount a volume or tmpfs there that this user may write to", file.display())]
     Write {
-        /// The file.
+        /// The file that could not be written.
         file: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file is not in Java properties format.
+    /// A configuration or JAAS file has a syntax error, or a dynamic configuration file has a key that does not belong
+    /// there.
     #[error("{origin}: {message}")]
     Syntax {
-        /// File and line.
+        /// The file name, with the line number if it is known.
         origin: String,
         /// A description of the syntax error.
         message: String,
@@ -193,7 +194,7 @@ pub enum ConfigError {
     BadValue {
         /// The file and line, or the command-line argument.
         origin: String,
-        /// The key.
+        /// The key whose value was rejected.
         key: String,
         /// The rejected value.
         value: String,
@@ -203,7 +204,7 @@ pub enum ConfigError {
     /// Individually valid values conflict with each other, or a required value is missing.
     #[error("{origin}: {message}")]
     Contradiction {
-        /// The file.
+        /// The name of the configuration file, with a line number if one line is at fault.
         origin: String,
         /// The conflicting keys, their values and the suggested fix.
         message: String,
@@ -236,9 +237,9 @@ mod tests {
             ("*", "anything", true),
         ];
         for (list, word, allowed) in table {
-            assert_eq!(FourLetterWords::parse(list).allows(word), allowed, "{list:?} {word}");
+            assert_eq!(FourLetterWhitelist::parse(list).allows(word), allowed, "{list:?} {word}");
         }
-        assert!(!FourLetterWords::default().allows("ruok"));
-        assert!(FourLetterWords::all().allows("ruok"));
+        assert!(!FourLetterWhitelist::default().allows("ruok"));
+        assert!(FourLetterWhitelist::all().allows("ruok"));
     }
 }

@@ -6,7 +6,7 @@ use regex_lite::Regex;
 
 /// Settings for mapping a principal such as `kafka/host1@EXAMPLE.ORG` to a `sasl` ID. By default it is unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PrincipalNames {
+pub struct PrincipalMapping {
     /// `security.auth_to_local`: the rules that produce the short name.
     pub rules: AuthToLocal,
     /// `kerberos.removeHostFromPrincipal`: omit the host from the ID.
@@ -18,7 +18,7 @@ pub struct PrincipalNames {
 /// A list of `auth_to_local` rules, such as `RULE:[2:$1@$0](.*@OTHER.ORG)s/@.*// DEFAULT`. The first matching rule
 /// wins. The default list is `DEFAULT`, which matches the default realm of `krb5.conf`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthToLocal(Vec<Rule>);
+pub struct AuthToLocal(Vec<AuthToLocalRule>);
 
 /// An error from parsing `auth_to_local` rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,22 +26,22 @@ pub struct AuthToLocal(Vec<Rule>);
 pub struct ParseRuleError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Rule {
+enum AuthToLocalRule {
     Default,
-    Custom { parts: usize, format: String, filter: Option<Pattern>, substitution: Option<Substitution> },
+    Custom { parts: usize, format: String, filter: Option<ComparableRegex>, substitution: Option<RegexSubstitution> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Substitution {
-    from: Pattern,
+struct RegexSubstitution {
+    from: ComparableRegex,
     to: String,
     is_global: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Pattern(Regex);
+struct ComparableRegex(Regex);
 
-impl PrincipalNames {
+impl PrincipalMapping {
     /// Returns the ID of `principal`. If no rule matches, the full principal is kept, so that a user from another realm
     /// cannot impersonate a local user of the same name.
     #[doc(hidden)]
@@ -71,7 +71,7 @@ fn parts(principal: &str) -> Option<Vec<&str>> {
 
 impl Default for AuthToLocal {
     fn default() -> Self {
-        AuthToLocal(vec![Rule::Default])
+        AuthToLocal(vec![AuthToLocalRule::Default])
     }
 }
 
@@ -81,48 +81,51 @@ impl FromStr for AuthToLocal {
     fn from_str(text: &str) -> Result<Self, ParseRuleError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
-            rules.push(Rule::take(&mut rest).ok_or(ParseRuleError)?);
+            rules.push(AuthToLocalRule::take(&mut rest).ok_or(ParseRuleError)?);
             rest = rest.trim_start();
         }
         Ok(AuthToLocal(rules))
     }
 }
 
-impl Rule {
+impl AuthToLocalRule {
     fn take(rest: &mut &str) -> Option<Self> {
-        if skip(rest, "DEFAULT") {
-            return Some(Rule::Default);
+        if consume(rest, "DEFAULT") {
+            return Some(AuthToLocalRule::Default);
         }
         *rest = rest.strip_prefix("RULE:[")?;
-        let (parts, format) = (until(rest, ':')?.parse().ok()?, until(rest, ']')?.to_owned());
-        let pattern = |text: &str| Regex::new(text).ok().map(Pattern);
-        let filter = if skip(rest, "(") { Some(pattern(&format!("^(?:{})$", until(rest, ')')?))?) } else { None };
-        let substitution = if skip(rest, "s/") {
-            let (from, to) = (pattern(until(rest, '/')?)?, until(rest, '/')?.to_owned());
-            Some(Substitution { from, to, is_global: skip(rest, "g") })
+        let (parts, format) = (take_until(rest, ':')?.parse().ok()?, take_until(rest, ']')?.to_owned());
+        let pattern = |text: &str| Regex::new(text).ok().map(ComparableRegex);
+        let filter =
+            if consume(rest, "(") { Some(pattern(&format!("^(?:{})$", take_until(rest, ')')?))?) } else { None };
+        let substitution = if consume(rest, "s/") {
+            let (from, to) = (pattern(take_until(rest, '/')?)?, take_until(rest, '/')?.to_owned());
+            Some(RegexSubstitution { from, to, is_global: consume(rest, "g") })
         } else {
             None
         };
-        Some(Rule::Custom { parts, format, filter, substitution })
+        Some(AuthToLocalRule::Custom { parts, format, filter, substitution })
     }
 
     fn apply(&self, principal: &[&str], default_realm: Option<&str>) -> Option<String> {
-        let Rule::Custom { parts, format, filter, substitution } = self else {
+        let AuthToLocalRule::Custom { parts, format, filter, substitution } = self else {
             return (Some(principal[0]) == default_realm).then(|| principal[1].to_owned());
         };
-        let name = fill(format, |number| principal.get(number).copied());
+        let name = expand_placeholders(format, |number| principal.get(number).copied());
         if *parts != principal.len() - 1 || filter.as_ref().is_some_and(|filter| !filter.0.is_match(&name)) {
             return None;
         }
-        let Some(Substitution { from, to, is_global }) = substitution else { return Some(name) };
-        let to = |groups: &regex_lite::Captures<'_>| fill(to, |number| groups.get(number).map(|group| group.as_str()));
+        let Some(RegexSubstitution { from, to, is_global }) = substitution else { return Some(name) };
+        let to = |groups: &regex_lite::Captures<'_>| {
+            expand_placeholders(to, |number| groups.get(number).map(|group| group.as_str()))
+        };
         // For `replacen`, a limit of 0 replaces all matches.
         Some(from.0.replacen(&name, usize::from(!is_global), to).into_owned())
     }
 }
 
 /// Substitutes the placeholders `$0` to `$9` in `format`.
-fn fill<'a>(format: &str, value: impl Fn(usize) -> Option<&'a str>) -> String {
+fn expand_placeholders<'a>(format: &str, value: impl Fn(usize) -> Option<&'a str>) -> String {
     let mut pieces = format.split('$');
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -134,23 +137,23 @@ fn fill<'a>(format: &str, value: impl Fn(usize) -> Option<&'a str>) -> String {
     filled
 }
 
-fn skip(rest: &mut &str, word: &str) -> bool {
+fn consume(rest: &mut &str, word: &str) -> bool {
     rest.strip_prefix(word).inspect(|after| *rest = after).is_some()
 }
 
-fn until<'a>(rest: &mut &'a str, end: char) -> Option<&'a str> {
+fn take_until<'a>(rest: &mut &'a str, end: char) -> Option<&'a str> {
     let (before, after) = rest.split_once(end)?;
     *rest = after;
     Some(before)
 }
 
-impl PartialEq for Pattern {
+impl PartialEq for ComparableRegex {
     fn eq(&self, other: &Self) -> bool {
         self.0.as_str() == other.0.as_str()
     }
 }
 
-impl Eq for Pattern {}
+impl Eq for ComparableRegex {}
 
 #[cfg(test)]
 mod tests {
@@ -158,8 +161,9 @@ mod tests {
 
     #[test]
     fn principals_are_shortened_only_by_a_matching_rule() -> Result<(), ParseRuleError> {
-        let rules = "RULE:[1:$1@$0](.*@FRIEND)s/@.*// RULE:[2:$1;$2](.*;admin)s/(.*);.*/$1_root/\nRULE:[1:$1](a-.*)s/-/_/g DEFAULT";
-        let names = PrincipalNames { rules: rules.parse()?, remove_host: true, remove_realm: true };
+        let rules = "RULE:[1:$1@$0](.*@FRIEND)s/@.*// RULE:[2:$1;$2](.*;admin)s/(.*);.*/$1_root/\n\
+            RULE:[1:$1](a-.*)s/-/_/g DEFAULT";
+        let names = PrincipalMapping { rules: rules.parse()?, remove_host: true, remove_realm: true };
         for (principal, id) in [
             ("kafka/host@HERE", "kafka"),
             ("ann@FRIEND", "ann"),
@@ -170,7 +174,7 @@ mod tests {
             (r"ann\/b@HERE", r"ann\/b@HERE"),
         ] {
             assert_eq!(names.id(principal, Some("HERE")), id);
-            assert_eq!(PrincipalNames::default().id(principal, Some("HERE")), principal);
+            assert_eq!(PrincipalMapping::default().id(principal, Some("HERE")), principal);
         }
         for bad in ["RULE", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b", "DEFAULTS"] {
             assert_eq!(bad.parse::<AuthToLocal>(), Err(ParseRuleError), "{bad}");

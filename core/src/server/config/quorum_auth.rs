@@ -1,10 +1,10 @@
 //! Settings for SASL authentication between the members of an ensemble.
 
-use crate::security::sasl::{KerberosConfig, Login, Users};
+use crate::security::sasl::{DigestLogin, KerberosConfig, SaslUsers};
 
 /// Settings for authentication between members (`quorum.auth.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumAuth {
+pub struct QuorumAuthConfig {
     /// The SASL mechanism and credentials, from the JAAS file.
     pub mechanism: QuorumAuthMechanism,
     /// `quorum.auth.learnerRequireSasl`: authenticate on outgoing connections. All other members must already have SASL
@@ -18,12 +18,12 @@ pub struct QuorumAuth {
 /// The SASL mechanism and credentials used between members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumAuthMechanism {
-    /// DIGEST-MD5.
+    /// DIGEST-MD5, with the user names and passwords in the JAAS file.
     Passwords {
         /// The users accepted as members, from the JAAS section `QuorumServer`.
-        users: Users,
+        users: SaslUsers,
         /// The credentials for outgoing connections, from the JAAS section `QuorumLearner`.
-        login: Login,
+        login: DigestLogin,
     },
     /// Kerberos. Accepts any principal `service/host@REALM` whose host is in the member list.
     Kerberos {

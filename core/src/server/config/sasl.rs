@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-pub use super::principal_names::{AuthToLocal, ParseRuleError, PrincipalNames};
-use crate::security::sasl::{KerberosConfig, Users};
+pub use super::principal_names::{AuthToLocal, ParseRuleError, PrincipalMapping};
+use crate::security::sasl::{KerberosConfig, SaslUsers};
 
 /// SASL settings for client authentication.
 ///
@@ -14,12 +14,12 @@ use crate::security::sasl::{KerberosConfig, Users};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SaslConfig {
     /// The users in the `Server` section of the JAAS file.
-    pub users: Users,
+    pub users: SaslUsers,
     /// The Kerberos settings, if the `Server` section configures Kerberos. Clients then use tickets instead of
     /// passwords.
     pub kerberos: Option<KerberosConfig>,
     /// The mapping from Kerberos principals to ACL IDs.
-    pub principal_names: PrincipalNames,
+    pub principal_mapping: PrincipalMapping,
     /// `superUser`, `superUser.*`: the SASL users that bypass ACL checks.
     pub super_users: BTreeSet<String>,
     /// `allowSaslFailedClients`: keep a client connected, without a SASL identity, after it fails to authenticate.

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use super::sasl::SaslConfig;
 use super::{
     AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
-    FourLetterWords, PurgeInterval, QuorumConfig, ServerTlsConfig, ThrottleConfig,
+    FourLetterWhitelist, PurgeInterval, QuorumConfig, ServerTlsConfig, ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 
 /// The complete server configuration. Each field documents its `zoo.cfg` key and its unit.
 ///
-/// [`Default`] gives a development server on 127.0.0.1:2181 with data in `./menagerie-data`. Other settings use
+/// [`Default`] gives a development server on 127.0.0.1:2181 with data in `./menagerie-data`. Most other settings use
 /// ZooKeeper's defaults.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent zoo.cfg flags")]
@@ -83,7 +83,7 @@ pub struct ServerConfig {
     /// disables the check. `None` means 64 MiB or 5% of the file system, whichever is smaller.
     pub min_free_disk_kb: Option<u64>,
     /// `4lw.commands.whitelist`: the enabled four-letter words.
-    pub four_letter_words: FourLetterWords,
+    pub four_letter_words: FourLetterWhitelist,
     /// `digest.enabled`: include tree digests in transactions and snapshots.
     pub digest_enabled: bool,
     /// `DigestAuthenticationProvider.*`, `skipACL`, `enforce.auth.*`: authentication and ACL settings.
@@ -118,10 +118,11 @@ pub struct ServerConfig {
     /// The server ID from the `myid` file in `dataDir`, or `None` if that file does not exist.
     pub server_id: Option<i64>,
     /// `server.N`, `group.N`, `weight.N`, from `zoo.cfg` or `dynamicConfigFile`. `None` if no servers are listed.
-    pub ensemble: Option<Ensemble>,
+    pub ensemble: Option<EnsembleConfig>,
     /// `initLimit`, in ticks: how long a learner may take to connect and sync. `None` if not set.
     pub init_limit_ticks: Option<u32>,
-    /// `syncLimit`, in ticks: how far a learner may fall behind. `None` if not set.
+    /// `syncLimit`, in ticks: how long a leader or learner may stay silent before its connection is dropped. `None` if
+    /// not set.
     pub sync_limit_ticks: Option<u32>,
     /// Settings for communication between ensemble members.
     pub quorum: QuorumConfig,
@@ -167,7 +168,7 @@ impl Default for ServerConfig {
             autopurge_snap_retain_count: 3,
             autopurge_purge_interval: PurgeInterval::Default,
             min_free_disk_kb: None,
-            four_letter_words: FourLetterWords::default(),
+            four_letter_words: FourLetterWhitelist::default(),
             digest_enabled: true,
             auth: AuthConfig::default(),
             sasl: None,

@@ -48,7 +48,7 @@ pub struct SessionThrottleConfig {
     pub freeze_time_ms: Option<u32>,
     /// `drop_increase`: the increase in drop probability when the bucket is empty.
     pub drop_increase: f64,
-    /// `drop_decrease`: the decrease in drop probability when the bucket is full enough.
+    /// `drop_decrease`: the decrease in drop probability when at most `decrease_ratio` of the tokens are used.
     pub drop_decrease: f64,
     /// `decrease_ratio`: the fraction of used tokens at or below which the drop probability decreases.
     pub decrease_ratio: f64,

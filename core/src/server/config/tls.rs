@@ -17,7 +17,7 @@ pub struct ServerTlsConfig {
     /// quarter of them. Further handshakes wait.
     pub max_concurrent_handshakes: u32,
     /// `X509AuthenticationProvider.identity`: the certificate field used as the client's ID in ACLs.
-    pub certificate_id: CertificateId,
+    pub certificate_id: CertificateIdField,
     /// `X509AuthenticationProvider.superUser`: the certificate ID that bypasses ACL checks.
     pub super_user: Option<String>,
     /// `sslQuorum`: use TLS for connections to other members.
@@ -30,7 +30,7 @@ pub struct ServerTlsConfig {
 
 /// The certificate field that identifies a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CertificateId {
+pub enum CertificateIdField {
     /// The subject, in Java's format: `CN=alice,OU=Ops,O=Example,C=DE`.
     #[default]
     Subject,
@@ -45,7 +45,7 @@ impl Default for ServerTlsConfig {
             client_port_unification: false,
             clients: TlsConfig { verify_client_names: false, ..TlsConfig::default() },
             max_concurrent_handshakes: 256,
-            certificate_id: CertificateId::default(),
+            certificate_id: CertificateIdField::default(),
             super_user: None,
             quorum: false,
             quorum_port_unification: false,

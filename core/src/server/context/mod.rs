@@ -12,43 +12,43 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
-use client_tls::ClientTls;
+use client_tls::ClientTlsAcceptor;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::config::ServerConfig;
 use super::disk::snapshotter::Snapshotter;
-use super::mailbox::Mailbox;
+use super::mailbox::LoopEventSender;
 use super::telemetry::audit::AuditLog;
-use super::telemetry::clock::Clock;
-use super::telemetry::metrics::Metrics;
-use crate::replica::SharedState;
+use super::telemetry::clock::UptimeClock;
+use super::telemetry::metrics::ServerMetrics;
+use crate::replica::SharedReplicaState;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::{CONFIG_PATH, DataTree};
-use crate::wire::ensemble::Ensemble;
-use crate::zab::Role;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::zab::ZabRole;
 use registry::ConnectionRegistry;
-use throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
+use throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
 
 /// State shared by all tasks of a server.
 pub(crate) struct ServerContext {
     pub(super) config: ServerConfig,
     pub(super) auth: AuthConfig,
     pub(super) audit: AuditLog,
-    pub(super) shared: Arc<SharedState>,
+    pub(super) shared: Arc<SharedReplicaState>,
     pub(super) registry: Arc<ConnectionRegistry>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) clock: Clock,
-    pub(super) events: Mailbox,
+    pub(super) metrics: Arc<ServerMetrics>,
+    pub(super) clock: UptimeClock,
+    pub(super) events: LoopEventSender,
     /// This member's current role.
-    pub(super) roles: watch::Receiver<Role>,
+    pub(super) roles: watch::Receiver<ZabRole>,
     /// Whether the server is in read-only mode, serving reads without a leader.
     pub(super) read_only: Arc<AtomicBool>,
     /// Number of requests that have not been answered yet.
     pub(super) outstanding: Arc<AtomicUsize>,
-    pub(super) requests: RequestThrottle,
-    pub(super) large: Arc<LargeRequestLimiter>,
+    pub(super) write_throttle: WriteThrottle,
+    pub(super) large_requests: Arc<LargeRequestLimiter>,
     pub(super) new_sessions: SessionThrottle,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,
@@ -58,7 +58,7 @@ pub(crate) struct ServerContext {
     pub(super) address: Option<watch::Receiver<SocketAddr>>,
     pub(super) secure_address: Option<SocketAddr>,
     /// The TLS acceptor for client connections.
-    pub(super) tls: Option<ClientTls>,
+    pub(super) tls: Option<ClientTlsAcceptor>,
     pub(super) snapshot_dir: PathBuf,
     pub(super) log_dir: PathBuf,
     pub(super) snapshotter: Arc<Snapshotter>,
@@ -68,9 +68,9 @@ pub(crate) struct ServerContext {
 
 impl ServerContext {
     /// Returns the current membership from `/zookeeper/config`, falling back to the static configuration.
-    pub(super) fn members(&self) -> Ensemble {
-        let shown = stored_membership(&self.shared.tree());
-        shown.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
+    pub(super) fn members(&self) -> EnsembleConfig {
+        let stored = stored_membership(&self.shared.tree());
+        stored.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
     }
 
     pub(super) fn is_restored(&self) -> bool {
@@ -87,15 +87,15 @@ impl ServerContext {
             return Some("standalone");
         }
         match *self.roles.borrow() {
-            Role::Looking => self.is_read_only().then_some("read-only"),
-            Role::Leading { .. } => Some("leader"),
-            Role::Following { .. } => Some("follower"),
-            Role::Observing { .. } => Some("observer"),
+            ZabRole::Looking => self.is_read_only().then_some("read-only"),
+            ZabRole::Leading { .. } => Some("leader"),
+            ZabRole::Following { .. } => Some("follower"),
+            ZabRole::Observing { .. } => Some("observer"),
         }
     }
 }
 
 /// Returns the membership stored in `/zookeeper/config`, or `None` if the tree was written by a standalone server.
-pub(crate) fn stored_membership(tree: &DataTree) -> Option<Ensemble> {
-    Ensemble::from_config_data(tree.node(CONFIG_PATH)?.data()?)
+pub(crate) fn stored_membership(tree: &DataTree) -> Option<EnsembleConfig> {
+    EnsembleConfig::from_config_data(tree.node(CONFIG_PATH)?.data()?)
 }

@@ -108,9 +108,9 @@ mod tests {
 
     use super::*;
 
-    struct Woken(AtomicBool);
+    struct WakeFlag(AtomicBool);
 
-    impl Wake for Woken {
+    impl Wake for WakeFlag {
         fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Relaxed);
         }
@@ -124,7 +124,7 @@ mod tests {
     fn messages_arrive_in_order_after_wake() {
         let outbox = Outbox::new();
         let mut next = pin!(outbox.next());
-        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
         assert_eq!(next.as_mut().poll(&mut Context::from_waker(&Arc::clone(&woken).into())), Poll::Pending);
         outbox.push(1);
         outbox.push(2);
@@ -140,7 +140,7 @@ mod tests {
         let outbox = Outbox::new();
         outbox.push(1);
         let mut closed = pin!(outbox.closed());
-        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
         assert_eq!(closed.as_mut().poll(&mut Context::from_waker(&Arc::clone(&woken).into())), Poll::Pending);
         outbox.close();
         assert!(woken.0.load(Ordering::Relaxed));

@@ -15,13 +15,13 @@ use super::socket::ClientSocket;
 use super::throttle::MemoryBudget;
 use crate::replica::{ConnId, EventSink};
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
-use crate::server::telemetry::clock::Clock;
-use crate::server::telemetry::metrics::Metrics;
+use crate::server::telemetry::clock::UptimeClock;
+use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::{self, AuthConfig};
 use crate::state::session::IdMap;
-use crate::state::tree::Change;
+use crate::state::tree::TreeChange;
 use crate::wire::proto::ConnectResponse;
-use crate::wire::{Acl, EventKind, Id, Perms};
+use crate::wire::{Acl, Id, Perms, WatchEventType};
 
 /// Maximum bytes queued for one connection. Exceeding it closes the connection, which bounds the memory used by a
 /// client that stops reading.
@@ -37,7 +37,7 @@ const MAX_TOTAL_RECEIVED_BYTES: usize = 64 << 20;
 
 /// A message for a connection's task.
 #[derive(Debug)]
-pub(crate) enum Outgoing {
+pub(crate) enum OutgoingMessage {
     /// An encoded watch event.
     Event(Bytes),
     /// Replies to the oldest requests that the connection forwarded to the replica.
@@ -72,15 +72,15 @@ pub(crate) struct ConnectionHandle {
     pub(crate) pending_bytes: AtomicUsize,
     /// Received bytes that do not form a complete request yet.
     pub(crate) input_bytes: AtomicUsize,
-    clock: Clock,
-    metrics: Arc<Metrics>,
+    clock: UptimeClock,
+    metrics: Arc<ServerMetrics>,
     stats: Mutex<ConnectionStats>,
     /// The client's identities, for ACL checks on watch events. `None` if its only identity is its IP address.
     ids: Mutex<Option<Arc<[Id]>>>,
     queued: AtomicUsize,
     queued_bytes: AtomicUsize,
     total_queued: Arc<MemoryBudget>,
-    outbox: Outbox<Outgoing>,
+    outbox: Outbox<OutgoingMessage>,
     /// Whether a message was dropped because the queue was full. Nothing may be sent after the gap, or the client would
     /// wrongly assume that it is up to date.
     pub(crate) has_gap: AtomicBool,
@@ -90,19 +90,24 @@ pub(crate) struct ConnectionHandle {
     is_active: AtomicBool,
 }
 
-impl Outgoing {
+impl OutgoingMessage {
     /// Returns the estimated memory use of this message while queued, in bytes.
     fn cost(&self) -> usize {
         FRAME_OVERHEAD
             + match self {
-                Outgoing::Event(frame) | Outgoing::Reply { frames: frame, .. } => frame.len(),
-                Outgoing::Connected(_) => 0,
+                OutgoingMessage::Event(frame) | OutgoingMessage::Reply { frames: frame, .. } => frame.len(),
+                OutgoingMessage::Connected(_) => 0,
             }
     }
 }
 
 impl ConnectionHandle {
-    pub(crate) fn new(remote: SocketAddr, clock: Clock, metrics: Arc<Metrics>, registry: &ConnectionRegistry) -> Self {
+    pub(crate) fn new(
+        remote: SocketAddr,
+        clock: UptimeClock,
+        metrics: Arc<ServerMetrics>,
+        registry: &ConnectionRegistry,
+    ) -> Self {
         let now = clock.now();
         ConnectionHandle {
             remote,
@@ -137,8 +142,9 @@ impl ConnectionHandle {
         self
     }
 
-    /// Queues a message without waking the connection's task. Closes the connection if its queue limit is exceeded.
-    pub(crate) fn queue(&self, outgoing: Outgoing) {
+    /// Queues a message without waking the connection's task. If that would exceed the queue limit, drops the message
+    /// and closes the connection.
+    pub(crate) fn queue(&self, outgoing: OutgoingMessage) {
         if self.has_gap.load(Ordering::Relaxed) {
             return;
         }
@@ -151,7 +157,11 @@ impl ConnectionHandle {
         // An empty queue accepts a message of any size.
         if before > 0 && before + cost > limit_bytes {
             self.metrics.slow_readers_closed.add(1);
-            tracing::warn!(remote = %self.remote, limit_bytes, "client is not reading its responses; closing the connection");
+            tracing::warn!(
+                remote = %self.remote,
+                limit_bytes,
+                "client is not reading its responses; closing the connection"
+            );
             self.has_gap.store(true, Ordering::Relaxed);
             self.close();
             self.release_queued(cost);
@@ -181,12 +191,12 @@ impl ConnectionHandle {
     }
 
     /// Removes the oldest queued message. Only the connection's task may call this.
-    pub(crate) fn try_recv(&self) -> Option<Outgoing> {
+    pub(crate) fn try_recv(&self) -> Option<OutgoingMessage> {
         self.outbox.pop().inspect(|outgoing| self.release_queued(outgoing.cost()))
     }
 
     /// Waits for the next queued message and removes it. Only the connection's task may call this. Cancel safe.
-    pub(crate) async fn recv(&self) -> Outgoing {
+    pub(crate) async fn recv(&self) -> OutgoingMessage {
         let outgoing = self.outbox.next().await;
         self.release_queued(outgoing.cost());
         outgoing
@@ -306,22 +316,22 @@ impl ConnectionRegistry {
     }
 
     /// Queues a message for `conn`. Returns `false` if the connection no longer exists.
-    pub(crate) fn queue(&self, conn: ConnId, outgoing: Outgoing) -> bool {
+    pub(crate) fn queue(&self, conn: ConnId, outgoing: OutgoingMessage) -> bool {
         let connections = self.lock();
         let Some(handle) = connections.get(conn) else { return false };
         self.queue_on(handle, outgoing);
         true
     }
 
-    fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: Outgoing) {
+    fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: OutgoingMessage) {
         handle.queue(outgoing);
         if !handle.needs_wakeup.swap(true, Ordering::Relaxed) {
             self.pending_wakeups().push(Arc::clone(handle));
         }
     }
 
-    /// Wakes the tasks of all connections with new output. Do not call this under the tree lock, which those tasks
-    /// need.
+    /// Wakes the tasks of all connections with new output. Do not call this under the tree lock, because the woken
+    /// tasks need it.
     pub(crate) fn wake(&self) {
         let pending = std::mem::take(&mut *self.pending_wakeups());
         for handle in pending {
@@ -401,39 +411,39 @@ const END_OF_SESSION: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
 
 /// The `EventSink` that routes the replica's replies and watch events to the registered connections.
 #[derive(Debug)]
-pub(crate) struct ConnectionSink {
+pub(crate) struct ConnectionEventSink {
     audit: AuditLog,
     registry: Arc<ConnectionRegistry>,
     auth: AuthConfig,
-    metrics: Arc<Metrics>,
+    metrics: Arc<ServerMetrics>,
 }
 
-impl ConnectionSink {
+impl ConnectionEventSink {
     pub(crate) fn new(
         registry: &Arc<ConnectionRegistry>,
         auth: &AuthConfig,
-        metrics: &Arc<Metrics>,
+        metrics: &Arc<ServerMetrics>,
         audit: &AuditLog,
     ) -> Self {
         let (registry, metrics) = (Arc::clone(registry), Arc::clone(metrics));
-        ConnectionSink { audit: audit.clone(), registry, auth: auth.clone(), metrics }
+        ConnectionEventSink { audit: audit.clone(), registry, auth: auth.clone(), metrics }
     }
 }
 
-impl EventSink for ConnectionSink {
-    fn deliver(&self, kind: EventKind, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
+impl EventSink for ConnectionEventSink {
+    fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
         self.metrics.watchers_notified.add(kind, connections.len());
         let world_readable = auth::permits(&self.auth, acl, &[], Perms::READ);
         let registry = self.registry.lock();
         for handle in connections.iter().filter_map(|conn| registry.get(*conn)) {
             if world_readable || auth::permits(&self.auth, acl, &handle.ids(), Perms::READ) {
                 self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);
-                self.registry.queue_on(handle, Outgoing::Event(frame.clone()));
+                self.registry.queue_on(handle, OutgoingMessage::Event(frame.clone()));
             }
         }
     }
 
-    fn ephemerals_removed(&self, session: i64, changes: &[Change]) {
+    fn ephemerals_removed(&self, session: i64, changes: &[TreeChange]) {
         for change in changes {
             let of_session = |record: AuditRecord| record.session(session).znode(change.path());
             self.audit.log_server_event(END_OF_SESSION, audit::AuditOutcome::Success, of_session);
@@ -441,7 +451,7 @@ impl EventSink for ConnectionSink {
     }
 
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
-        if !self.registry.queue(conn, Outgoing::Reply { frames, close }) {
+        if !self.registry.queue(conn, OutgoingMessage::Reply { frames, close }) {
             self.metrics.stale_replies.add(1);
         }
     }

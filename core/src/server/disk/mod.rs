@@ -1,4 +1,5 @@
-//! All file I/O of a running server: the log writer, snapshots, purging, recovery and free-space monitoring.
+//! The server's access to its data directories: the log writer and readers, snapshots, purging, recovery and free-space
+//! monitoring.
 
 pub(crate) mod history;
 pub(crate) mod purge;

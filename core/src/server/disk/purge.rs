@@ -24,7 +24,8 @@ pub(crate) fn schedule(config: &ServerConfig, is_new: bool) -> Option<PurgeSched
         PurgeInterval::Every(interval) => Some(PurgeSchedule { delay: Duration::ZERO, interval }),
         PurgeInterval::Default if initialized_by_menagerie(config, is_new) => {
             tracing::info!(
-                "old snapshots and logs are purged every hour, and the newest {} snapshots kept; autopurge.purgeInterval=0 keeps all",
+                "old snapshots and logs are purged every hour, and the newest {} snapshots kept; \
+                 autopurge.purgeInterval=0 keeps all",
                 config.autopurge_snap_retain_count
             );
             // Delay the first purge so that an operator can inspect the files after a crash.
@@ -45,7 +46,14 @@ fn initialized_by_menagerie(config: &ServerConfig, is_new: bool) -> bool {
     } else {
         storage::has_autopurge_marker(disk().as_ref(), &config.data_dir)
     };
-    marked.inspect_err(|error| tracing::warn!(%error, "cannot access the purge marker in dataDir; old snapshots and logs will not be purged")).unwrap_or(false)
+    marked.unwrap_or_else(|error| {
+        tracing::warn!(
+            %error,
+            "cannot access the file `autopurge` in dataDir, which enables purging by default; old snapshots and logs \
+             will not be purged unless autopurge.purgeInterval is set"
+        );
+        false
+    })
 }
 
 #[cfg(test)]

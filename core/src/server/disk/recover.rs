@@ -8,7 +8,7 @@ use super::purge::{self, PurgeSchedule};
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
-use crate::storage::{self, DirLock, LogOptions, RecoverOptions, Store, StoreOptions};
+use crate::storage::{self, DirLock, DurableStore, RecoverOptions, StoreOptions, TxnLogOptions};
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
 
 /// The state recovered from disk at startup.
@@ -19,10 +19,10 @@ pub(crate) struct RecoveredState {
     pub(crate) txns_replayed: u64,
     pub(crate) needs_snapshot: bool,
     /// The epochs and recent log for Zab. `None` for a standalone server.
-    pub(crate) history: Option<zab::Recovered>,
+    pub(crate) history: Option<zab::RecoveredZabState>,
     /// Exclusive locks on the data directories.
     pub(crate) locks: Vec<DirLock>,
-    pub(crate) store: Store,
+    pub(crate) store: DurableStore,
     pub(crate) purge: Option<PurgeSchedule>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct RecoveredState {
 ///
 /// # Errors
 /// Fails if the data directories are missing, locked, unreadable or corrupt.
-pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::Config>) -> Result<RecoveredState, ServerError> {
+pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
     try_to_recover(config, member).map_err(|error| match error {
         ServerError::Storage(error) if error.is_corruption() || error.needs_snapshot() => {
             ServerError::Damaged { error, is_member: member.is_some() }
@@ -39,7 +39,7 @@ pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::Config>) -> Re
     })
 }
 
-fn try_to_recover(config: &ServerConfig, member: Option<&zab::Config>) -> Result<RecoveredState, ServerError> {
+fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
     let (snapshot_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     if !config.datadir_autocreate {
         require_directories(config)?;
@@ -82,12 +82,12 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::Config>) -> Result
         // No transaction records the removal, so without a snapshot the orphans would return on the next start.
         needs_snapshot |= remove_orphans(&mut tree, &recovered.sessions);
     }
-    let log = LogOptions {
+    let log = TxnLogOptions {
         pre_alloc_bytes: u64::from(config.pre_alloc_kb) * 1024,
         force_sync: config.force_sync,
         max_entry_bytes: options.max_entry_bytes,
     };
-    let store = Store::open(disk(), snapshot_dir, log_dir, StoreOptions { log, recover: options });
+    let store = DurableStore::open(disk(), snapshot_dir, log_dir, StoreOptions { log, recover: options });
     let txns_replayed = recovered.report.txns_replayed;
     let purge = purge::schedule(config, recovered.report.is_fresh());
     Ok(RecoveredState {
@@ -114,18 +114,19 @@ pub(crate) fn recover_options(config: &ServerConfig) -> RecoverOptions {
 /// Loads this member's accepted and current epochs and the tail of its log.
 fn history(
     options: &RecoverOptions,
-    member: &zab::Config,
+    member: &zab::ZabConfig,
     snapshot_dir: &Path,
     log_dir: &Path,
     last: crate::wire::Zxid,
-) -> Result<zab::Recovered, ServerError> {
+) -> Result<zab::RecoveredZabState, ServerError> {
     let epochs = storage::read_epochs(disk().as_ref(), snapshot_dir, last)?;
     let epochs = if let Some(current) = epochs.current {
         Epochs::new(epochs.accepted, current)?
     } else {
         tracing::warn!(
-            "this member may have lost its data: it will not vote until it has synced with a leader, which needs a quorum of the \
-             other members. If the whole ensemble is new, create the file initialize in each member's dataDir and restart"
+            "this member may have lost its data: it will not vote until it has synced with a leader, which needs a \
+             quorum of the other members. If the whole ensemble is new, create the file initialize in each \
+             member's dataDir and restart"
         );
         Epochs::without_history(epochs.accepted)
     };
@@ -136,7 +137,7 @@ fn history(
     let log = RecentLog::new(recent.before, entries, member.window_entries, member.window_bytes);
     // If there is no snapshot yet, one of the recovered state is about to be written.
     let oldest_snapshot = storage::oldest_snapshot(disk().as_ref(), snapshot_dir)?.unwrap_or(last);
-    Ok(zab::Recovered { epochs, log, oldest_snapshot })
+    Ok(zab::RecoveredZabState { epochs, log, oldest_snapshot })
 }
 
 /// Removes ephemeral znodes whose session no longer exists. Returns whether any were removed.

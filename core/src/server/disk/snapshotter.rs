@@ -8,10 +8,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::purge::PurgeSchedule;
-use crate::replica::SharedState;
+use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::telemetry::metrics::Metrics;
+use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage;
 use crate::storage::snapshot::{self, SnapshotOptions};
@@ -19,8 +19,8 @@ use crate::wire::Zxid;
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
-    shared: Arc<SharedState>,
-    metrics: Arc<Metrics>,
+    shared: Arc<SharedReplicaState>,
+    metrics: Arc<ServerMetrics>,
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
     retain: usize,
@@ -53,8 +53,8 @@ impl Snapshotter {
     pub(crate) fn new(
         config: &ServerConfig,
         purge: Option<PurgeSchedule>,
-        shared: Arc<SharedState>,
-        metrics: Arc<Metrics>,
+        shared: Arc<SharedReplicaState>,
+        metrics: Arc<ServerMetrics>,
     ) -> Self {
         let log = Mutex::new(LogProgress { last: shared.tree().last_zxid(), is_awaited: false });
         Snapshotter {
@@ -81,7 +81,7 @@ impl Snapshotter {
         }
     }
 
-    /// Starts a background snapshot, unless one is already in progress.
+    /// Starts a background snapshot, unless one is already in progress or a state reload is pending.
     pub(crate) fn start(self: &Arc<Self>) {
         if self.pending_reloads.load(Ordering::Acquire) > 0 {
             tracing::info!("skipping snapshot: state reload in progress");
@@ -92,7 +92,7 @@ impl Snapshotter {
             tracing::debug!("a snapshot is still being written; not starting another");
             return;
         }
-        let busy = InProgressGuard(Arc::clone(self));
+        let busy = SnapshotBusyGuard(Arc::clone(self));
         let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || {
             match busy.0.write_paced() {
                 Ok(()) => {}
@@ -175,9 +175,9 @@ impl Snapshotter {
 
     /// Writes a paced snapshot that leaves most CPU and disk time to clients. Pacing stops once a thread waits for it.
     fn write_paced(&self) -> Result<(), storage::Error> {
-        let (mut pace, mut woke) = (SnapshotPacer::default(), Instant::now());
+        let (mut pacer, mut woke) = (SnapshotPacer::default(), Instant::now());
         self.write_with(|| {
-            if let Some(sleep_time) = pace.sleep_after(woke.elapsed()) {
+            if let Some(sleep_time) = pacer.sleep_after(woke.elapsed()) {
                 let log = lock(&self.log);
                 // A thread that starts waiting for the snapshot interrupts this sleep.
                 drop(self.awaited.wait_timeout_while(log, sleep_time, |log| !log.is_awaited));
@@ -238,9 +238,9 @@ impl Snapshotter {
 }
 
 /// Marks a snapshot as in progress. Dropping it clears the flag, even if the thread panics or fails to spawn.
-struct InProgressGuard(Arc<Snapshotter>);
+struct SnapshotBusyGuard(Arc<Snapshotter>);
 
-impl Drop for InProgressGuard {
+impl Drop for SnapshotBusyGuard {
     fn drop(&mut self) {
         self.0.busy.store(false, Ordering::Release);
     }
@@ -277,9 +277,9 @@ mod tests {
 
     #[test]
     fn sleeps_three_times_the_work_time_within_bounds() {
-        let mut pace = SnapshotPacer::default();
-        let rests = [100, 100, 500, 4000, 600, 1_000_000].map(|us| pace.sleep_after(Duration::from_micros(us)));
+        let mut pacer = SnapshotPacer::default();
+        let sleeps = [100, 100, 500, 4000, 600, 1_000_000].map(|us| pacer.sleep_after(Duration::from_micros(us)));
         let expected = [None, None, Some(2100), Some(12_000), None, Some(250_000)];
-        assert_eq!(rests, expected.map(|rest| rest.map(Duration::from_micros)));
+        assert_eq!(sleeps, expected.map(|rest| rest.map(Duration::from_micros)));
     }
 }

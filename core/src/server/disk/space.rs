@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::server::config::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::telemetry::metrics::Metrics;
+use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage;
 
 /// Default number of bytes to keep free. Capped at 5% of the file system.
@@ -16,7 +16,7 @@ const DEFAULT_RESERVE: u64 = 64 << 20;
 const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
 /// The disk thread's cached view of the free disk space.
-pub(crate) struct DiskSpace {
+pub(crate) struct DiskSpaceMonitor {
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
     /// `minFreeDiskInKb`, in bytes.
@@ -24,7 +24,7 @@ pub(crate) struct DiskSpace {
     /// Bytes that may be written before measuring again. Expires at `valid_until`.
     allowance: u64,
     valid_until: Instant,
-    metrics: Arc<Metrics>,
+    metrics: Arc<ServerMetrics>,
 }
 
 /// The free and reserved space of one file system, in bytes.
@@ -34,9 +34,9 @@ struct FileSystemSpace<'a> {
     reserve: u64,
 }
 
-impl DiskSpace {
-    pub(crate) fn new(config: &ServerConfig, metrics: Arc<Metrics>) -> Self {
-        DiskSpace {
+impl DiskSpaceMonitor {
+    pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
+        DiskSpaceMonitor {
             snapshot_dir: version_dir(&config.data_dir),
             log_dir: version_dir(&config.data_log_dir),
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
@@ -131,7 +131,7 @@ mod tests {
         std::fs::create_dir(version_dir(home.path())).unwrap();
         let data_dir = home.path().to_owned();
         let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
-        let (mut space, mut purges) = (DiskSpace::new(&config, Arc::default()), 0);
+        let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
         assert!(!space.admit_snapshot(|| purges += 1));
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));

@@ -13,17 +13,17 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::snapshotter::Snapshotter;
-use super::space::DiskSpace;
-use crate::server::mailbox::{Event, Mailbox};
-use crate::server::telemetry::clock::Clock;
-use crate::server::telemetry::metrics::Metrics;
+use super::space::DiskSpaceMonitor;
+use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::server::telemetry::clock::UptimeClock;
+use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::DataTree;
-use crate::storage::{DirLock, Error, ReceivedSnapshot, SnapshotDue, SnapshotTrigger, Store};
+use crate::storage::{DirLock, DurableStore, Error, ReceivedSnapshot, SnapshotAction, SnapshotTrigger};
 use crate::wire::Zxid;
 use crate::zab::WriteSeq;
 
-/// Maximum batch size that the disk thread applies inline, which is faster than waking the replica thread. Larger
-/// batches are handed off so that the next fsync is not delayed.
+/// Maximum number of newly durable transactions for which the disk thread runs the event loop inline, which is faster
+/// than waking the replica thread. Larger batches go to the replica thread, so that the next fsync is not delayed.
 const MAX_INLINE_TXNS: u64 = 16;
 /// Interval for rechecking free space while the disk is almost full.
 const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,11 +33,11 @@ const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) enum DiskTask {
     /// Appends entries to the transaction log.
     Append(LogBatch),
-    /// Any other disk operation. These are never batched.
-    Change {
+    /// A disk operation other than a log append. Such operations are never batched.
+    Operation {
         /// The write sequence number of the operation.
-        ticket: WriteSeq,
-        change: Change,
+        seq: WriteSeq,
+        operation: DiskOperation,
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
@@ -55,7 +55,7 @@ pub(crate) struct LogBatch {
 
 /// A disk operation other than a log append.
 #[derive(Debug)]
-pub(crate) enum Change {
+pub(crate) enum DiskOperation {
     AcceptedEpoch(u32),
     CurrentEpoch(u32),
     Truncate { to: Zxid },
@@ -63,45 +63,45 @@ pub(crate) enum Change {
 }
 
 /// A data tree and its session timeouts in milliseconds, keyed by session ID.
-type TreeState = (DataTree, BTreeMap<i64, i32>);
+type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 
 /// The state of the disk thread.
-pub(crate) struct DiskWriter {
-    pub(crate) store: Store,
+pub(crate) struct DiskWorker {
+    pub(crate) store: DurableStore,
     /// Directory locks that keep other servers out for as long as this thread can write.
     pub(crate) _locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
-    pub(crate) space: DiskSpace,
+    pub(crate) space: DiskSpaceMonitor,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
-    pub(crate) clock: Clock,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) clock: UptimeClock,
+    pub(crate) metrics: Arc<ServerMetrics>,
 }
 
 /// The reason the disk thread exits.
-enum ExitReason {
+enum DiskThreadExit {
     EventLoopStopped,
     Failed(Error),
 }
 
-impl From<Error> for ExitReason {
+impl From<Error> for DiskThreadExit {
     fn from(error: Error) -> Self {
-        ExitReason::Failed(error)
+        DiskThreadExit::Failed(error)
     }
 }
 
-impl DiskWriter {
+impl DiskWorker {
     /// Processes disk tasks until the replica thread exits.
     ///
     /// # Errors
     /// Returns the first write or fsync error.
-    pub(crate) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &Mailbox) -> Result<(), Error> {
+    pub(crate) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &LoopEventSender) -> Result<(), Error> {
         while let Ok(first) = tasks.recv() {
             match self.collect_tasks(first, tasks).and_then(|tasks| self.execute(tasks, events)) {
                 Ok(()) => {}
-                Err(ExitReason::EventLoopStopped) => return Ok(()),
-                Err(ExitReason::Failed(error)) => return Err(error),
+                Err(DiskThreadExit::EventLoopStopped) => return Ok(()),
+                Err(DiskThreadExit::Failed(error)) => return Err(error),
             }
         }
         Ok(())
@@ -113,7 +113,7 @@ impl DiskWriter {
         &mut self,
         mut tasks: Vec<DiskTask>,
         queue: &Receiver<Vec<DiskTask>>,
-    ) -> Result<Vec<DiskTask>, ExitReason> {
+    ) -> Result<Vec<DiskTask>, DiskThreadExit> {
         loop {
             tasks.extend(queue.try_iter().flatten());
             if self.space.admit(tasks.iter().map(log_bytes).sum(), || self.snapshotter.purge()) {
@@ -123,26 +123,26 @@ impl DiskWriter {
             match queue.try_recv() {
                 Ok(more) => tasks.extend(more),
                 Err(TryRecvError::Empty) => {}
-                Err(TryRecvError::Disconnected) => return Err(ExitReason::EventLoopStopped),
+                Err(TryRecvError::Disconnected) => return Err(DiskThreadExit::EventLoopStopped),
             }
         }
     }
 
-    fn execute(&mut self, tasks: Vec<DiskTask>, events: &Mailbox) -> Result<(), ExitReason> {
+    fn execute(&mut self, tasks: Vec<DiskTask>, events: &LoopEventSender) -> Result<(), DiskThreadExit> {
         let mut batches = Vec::new();
         for task in tasks {
             match task {
                 DiskTask::Append(batch) => batches.push(batch),
-                DiskTask::Change { ticket, change, reload } => {
+                DiskTask::Operation { seq, operation, reload } => {
                     self.log(&batches, events)?;
                     batches.clear();
-                    let installed = self.change(change)?;
-                    notify(events, Event::Persisted(ticket))?;
+                    let installed = self.perform(operation)?;
+                    notify(events, LoopEvent::Persisted(seq))?;
                     if reload {
                         // Block snapshots until the event loop has installed the reloaded state.
                         self.snapshotter.suspend();
                         let (tree, sessions) = installed.map_or_else(|| self.reload(), Ok)?;
-                        notify(events, Event::Reloaded { through: ticket, tree: Box::new(tree), sessions })?;
+                        notify(events, LoopEvent::Reloaded { through: seq, tree: Box::new(tree), sessions })?;
                     }
                 }
             }
@@ -151,7 +151,7 @@ impl DiskWriter {
     }
 
     /// Appends and fsyncs `batches`, then notifies the event loop that they are durable.
-    fn log(&mut self, batches: &[LogBatch], events: &Mailbox) -> Result<(), ExitReason> {
+    fn log(&mut self, batches: &[LogBatch], events: &LoopEventSender) -> Result<(), DiskThreadExit> {
         // Batches arrive in sequence order, so the last one has the highest number.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         let started_ms = self.clock.monotonic_ms();
@@ -163,19 +163,20 @@ impl DiskWriter {
             self.snapshotter.set_durable(*zxid);
         }
         self.record_flush_metrics(batches, started_ms);
-        let dispatch = if txns <= MAX_INLINE_TXNS { Mailbox::send_or_run_inline } else { Mailbox::send };
-        dispatch(events, Event::Persisted(through)).map_err(|_| ExitReason::EventLoopStopped)?;
+        let dispatch =
+            if txns <= MAX_INLINE_TXNS { LoopEventSender::send_or_run_inline } else { LoopEventSender::send };
+        dispatch(events, LoopEvent::Persisted(through)).map_err(|_| DiskThreadExit::EventLoopStopped)?;
         self.roll_if_due(txns, bytes)?;
         Ok(())
     }
 
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
-    fn change(&mut self, change: Change) -> Result<Option<TreeState>, Error> {
-        match change {
-            Change::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
-            Change::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
-            Change::Truncate { to } => {
+    fn perform(&mut self, operation: DiskOperation) -> Result<Option<TreeAndSessions>, Error> {
+        match operation {
+            DiskOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
+            DiskOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
+            DiskOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 let truncated = snapshotter.with_exclusive_files(|| self.store.truncate(to));
@@ -183,13 +184,13 @@ impl DiskWriter {
                     // Zab never truncates to before the oldest known snapshot, so a snapshot must be corrupt.
                     self.store.mark_history_lost()?;
                     tracing::error!(
-                        "cannot truncate the log: no usable snapshot is old enough. Restart this member while the others are up, \
-                         so that it gets a full copy from the leader"
+                        "cannot truncate the log: no usable snapshot is old enough. Restart this member while the \
+                         others are up, so that it gets a full copy from the leader"
                     );
                 }
                 truncated.inspect(|()| self.snapshotter.set_durable(to))?;
             }
-            Change::Install(mut snapshot) => {
+            DiskOperation::Install(mut snapshot) => {
                 tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 snapshotter.with_exclusive_files(|| self.store.install(&snapshot))?;
@@ -201,7 +202,7 @@ impl DiskWriter {
     }
 
     /// Reloads the tree and sessions from disk.
-    fn reload(&mut self) -> Result<TreeState, Error> {
+    fn reload(&mut self) -> Result<TreeAndSessions, Error> {
         let recovered = self.store.reload()?;
         tracing::info!("{}", recovered.report);
         Ok((recovered.tree, recovered.sessions))
@@ -250,10 +251,10 @@ impl DiskWriter {
 
     fn roll_if_due(&mut self, txns: u64, bytes: u64) -> Result<(), Error> {
         let due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
-        if due != SnapshotDue::No {
+        if due != SnapshotAction::No {
             self.store.roll()?;
         }
-        if due == SnapshotDue::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
+        if due == SnapshotAction::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();
         }
         Ok(())
@@ -263,13 +264,15 @@ impl DiskWriter {
 /// Returns the number of bytes that `task` adds to the transaction log.
 fn log_bytes(task: &DiskTask) -> u64 {
     /// Bytes per entry for the checksum, length and end marker.
-    const FRAMING: u64 = 13;
+    const ENTRY_OVERHEAD_BYTES: u64 = 13;
     match task {
-        DiskTask::Append(batch) => batch.entries.iter().map(|(_, entry)| entry.len() as u64 + FRAMING).sum(),
-        DiskTask::Change { .. } => 0,
+        DiskTask::Append(batch) => {
+            batch.entries.iter().map(|(_, entry)| entry.len() as u64 + ENTRY_OVERHEAD_BYTES).sum()
+        }
+        DiskTask::Operation { .. } => 0,
     }
 }
 
-fn notify(events: &Mailbox, event: Event) -> Result<(), ExitReason> {
-    events.send(event).map_err(|_| ExitReason::EventLoopStopped)
+fn notify(events: &LoopEventSender, event: LoopEvent) -> Result<(), DiskThreadExit> {
+    events.send(event).map_err(|_| DiskThreadExit::EventLoopStopped)
 }

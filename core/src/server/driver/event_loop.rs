@@ -8,30 +8,30 @@ use std::sync::mpsc::Sender;
 use tokio::sync::{oneshot, watch};
 
 use super::event_queues::EventQueues;
-use super::peers::Peers;
-use crate::replica::{ConnId, Input, Output, Replica, Request, SharedState};
-use crate::server::context::registry::{ConnectionRegistry, Outgoing};
+use super::peers::PeerDriver;
+use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
+use crate::server::context::registry::{ConnectionRegistry, OutgoingMessage};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::disk::writer::{DiskTask, LogBatch};
-use crate::server::mailbox::{Event, Stopped};
-use crate::server::telemetry::clock::Clock;
-use crate::server::telemetry::metrics::{EnsembleMeter, Metrics, ZabProgress};
-use crate::wire::quorum::Packet;
-use crate::zab::{self, DiskWrite, Role, WriteSeq};
+use crate::server::mailbox::{LoopEvent, LoopStopped};
+use crate::server::telemetry::clock::UptimeClock;
+use crate::server::telemetry::metrics::{EnsembleMetricsRecorder, ServerMetrics, ZabProgress};
+use crate::wire::quorum::ZabPacket;
+use crate::zab::{self, DiskWrite, WriteSeq, ZabRole};
 
 /// The state of the event loop.
 pub(crate) struct EventLoop {
     pub(crate) replica: Replica,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) clock: Clock,
+    pub(crate) shared: Arc<SharedReplicaState>,
+    pub(crate) clock: UptimeClock,
     pub(crate) registry: Arc<ConnectionRegistry>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) meter: EnsembleMeter,
+    pub(crate) metrics: Arc<ServerMetrics>,
+    pub(crate) meter: EnsembleMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// Access to the other members. `None` for a standalone server.
-    pub(crate) peers: Option<Peers>,
+    pub(crate) peers: Option<PeerDriver>,
     /// Publishes this member's current role.
-    pub(crate) role: watch::Sender<Role>,
+    pub(crate) role: watch::Sender<ZabRole>,
     pub(crate) disk: Sender<Vec<DiskTask>>,
     /// Publishes whether the server is in read-only mode, serving reads without a leader.
     pub(crate) read_only: Arc<AtomicBool>,
@@ -54,7 +54,7 @@ const MAX_CLOSES_PER_ITERATION: usize = 1_000;
 
 impl EventLoop {
     /// Runs one iteration and flushes its outputs.
-    pub(crate) fn run_iteration(&mut self, queues: &mut EventQueues) -> Result<(), Stopped> {
+    pub(crate) fn run_iteration(&mut self, queues: &mut EventQueues) -> Result<(), LoopStopped> {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
@@ -81,7 +81,7 @@ impl EventLoop {
     }
 
     /// Processes a bounded amount of work: priority events first, then timers, then client events.
-    fn process_events(&mut self, queues: &mut EventQueues) -> Result<(), Stopped> {
+    fn process_events(&mut self, queues: &mut EventQueues) -> Result<(), LoopStopped> {
         let mut taken = 0;
         while taken < MAX_PRIORITY_EVENTS
             && !self.replica.is_overloaded()
@@ -91,8 +91,8 @@ impl EventLoop {
             self.handle(event)?;
         }
         if self.clock.monotonic_ms() >= self.replica.poll_timeout() {
-            let touched = Input::Touched(self.registry.take_touched_sessions());
-            self.replica.enqueue(self.clock.now(), [touched, Input::Tick]);
+            let touched = ReplicaInput::Touched(self.registry.take_touched_sessions());
+            self.replica.enqueue(self.clock.now(), [touched, ReplicaInput::Tick]);
         }
         self.replica.run_pending();
         self.dispatch_outputs()?;
@@ -114,116 +114,116 @@ impl EventLoop {
     }
 
     /// Processes a client event. Returns the unprocessed remainder if the work budget `until` runs out.
-    fn handle_client_event(&mut self, event: Event, until: u64) -> Result<Option<Event>, Stopped> {
+    fn handle_client_event(&mut self, event: LoopEvent, until: u64) -> Result<Option<LoopEvent>, LoopStopped> {
         let now = self.clock.now();
         let rest = match event {
-            Event::Connect { conn, request } => {
-                self.replica.enqueue(now, [Input::Connect { conn, request }]);
+            LoopEvent::Connect { conn, request } => {
+                self.replica.enqueue(now, [ReplicaInput::Connect { conn, request }]);
                 None
             }
-            Event::Disconnected(conn) => {
-                self.replica.enqueue(now, [Input::Disconnected { conn }]);
+            LoopEvent::Disconnected(conn) => {
+                self.replica.enqueue(now, [ReplicaInput::Disconnected { conn }]);
                 None
             }
-            Event::Requests { requests, sent_ms } => self.handle_requests(requests, sent_ms, until),
+            LoopEvent::Requests { requests, sent_ms } => self.handle_requests(requests, sent_ms, until),
             other => return self.handle(other).map(|()| None),
         };
         self.dispatch_outputs()?;
         Ok(rest)
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), Stopped> {
+    fn handle(&mut self, event: LoopEvent) -> Result<(), LoopStopped> {
         let now = self.clock.now();
         match event {
-            Event::Peer(batch) => {
+            LoopEvent::Peer(batch) => {
                 self.metrics.ensemble.record_proposal_latency(&batch.inputs, self.replica.role(), now.wall_ms);
                 if let Some(peers) = &mut self.peers {
                     batch.inputs.iter().for_each(|input| peers.on_input(input));
                 }
-                self.replica.enqueue(now, batch.inputs.into_iter().map(Input::Zab));
+                self.replica.enqueue(now, batch.inputs.into_iter().map(ReplicaInput::Zab));
             }
-            Event::Persisted(through) => self.replica.enqueue(now, [Input::Persisted { through }]),
-            Event::Reloaded { through, tree, sessions } => {
+            LoopEvent::Persisted(through) => self.replica.enqueue(now, [ReplicaInput::Persisted { through }]),
+            LoopEvent::Reloaded { through, tree, sessions } => {
                 self.shared.replace(*tree, sessions);
                 self.snapshotter.resume();
-                self.replica.enqueue(now, [Input::StateReplaced { through }]);
+                self.replica.enqueue(now, [ReplicaInput::StateReplaced { through }]);
             }
-            Event::GetSessionExpiries(answer) => {
+            LoopEvent::GetSessionExpiries(reply) => {
                 let touched = self.registry.take_touched_sessions();
-                self.replica.enqueue(now, [Input::Touched(touched)]);
-                // The requester may have been cancelled.
-                let _ = answer.send(self.replica.session_buckets());
+                self.replica.enqueue(now, [ReplicaInput::Touched(touched)]);
+                // Sending fails only if the requester was cancelled.
+                let _ = reply.send(self.replica.session_buckets());
             }
-            Event::GetLearnerStats(answer) => {
-                // The requester may have been cancelled.
-                let _ = answer.send(self.replica.learner_stats());
+            LoopEvent::GetLearnerStats(reply) => {
+                // Sending fails only if the requester was cancelled.
+                let _ = reply.send(self.replica.learner_stats());
             }
-            Event::Resign(done) => {
+            LoopEvent::Resign(done) => {
                 self.resigned = Some(done);
-                self.replica.enqueue(now, [Input::Zab(zab::Input::Resign)]);
+                self.replica.enqueue(now, [ReplicaInput::Zab(zab::ZabInput::Resign)]);
             }
-            Event::Pause(held) => drop(held.recv()),
-            Event::Wake => {}
-            Event::Stop => return Err(Stopped),
-            client @ (Event::Connect { .. } | Event::Requests { .. } | Event::Disconnected(_)) => {
+            LoopEvent::Pause(release_rx) => drop(release_rx.recv()),
+            LoopEvent::Wake => {}
+            LoopEvent::Stop => return Err(LoopStopped),
+            client @ (LoopEvent::Connect { .. } | LoopEvent::Requests { .. } | LoopEvent::Disconnected(_)) => {
                 return self.handle_client_event(client, u64::MAX).map(drop);
             }
         }
         self.dispatch_outputs()
     }
 
-    fn handle_requests(&mut self, requests: Vec<Request>, sent_ms: u64, until: u64) -> Option<Event> {
+    fn handle_requests(&mut self, requests: Vec<ReplicaRequest>, sent_ms: u64, until: u64) -> Option<LoopEvent> {
         let (now, mut requests, mut count) = (self.clock.now(), requests.into_iter(), 0);
         while self.replica.work_done() < until
             && let Some(request) = requests.next()
         {
             count += 1;
-            self.replica.enqueue(now, [Input::Request(request)]);
+            self.replica.enqueue(now, [ReplicaInput::Request(request)]);
         }
         let queued = self.metrics.replica_queue.fetch_sub(count, Ordering::Relaxed);
         self.metrics.replica_queue_size.add_many(queued as u64, count as u64);
         self.metrics.replica_queue_time.add_many(now.monotonic_ms.saturating_sub(sent_ms), count as u64);
         let took_ms = self.clock.monotonic_ms().saturating_sub(now.monotonic_ms);
         self.metrics.replica_process_time.add_many(took_ms / count.max(1) as u64, count as u64);
-        let rest: Vec<Request> = requests.collect();
-        (!rest.is_empty()).then_some(Event::Requests { requests: rest, sent_ms })
+        let rest: Vec<ReplicaRequest> = requests.collect();
+        (!rest.is_empty()).then_some(LoopEvent::Requests { requests: rest, sent_ms })
     }
 
     /// Dispatches the replica's outputs. Disk writes are buffered until the end of the iteration.
-    fn dispatch_outputs(&mut self) -> Result<(), Stopped> {
+    fn dispatch_outputs(&mut self) -> Result<(), LoopStopped> {
         while let Some(output) = self.replica.poll_output() {
             match output {
-                Output::Persist { ticket, write } => self.persist(ticket, write)?,
-                Output::ReplaceState { ticket } => self.reload_after(ticket)?,
-                Output::Zab(zab::Output::Resigned) => {
+                ReplicaOutput::Persist { seq, write } => self.persist(seq, write)?,
+                ReplicaOutput::ReplaceState { seq } => self.reload_after(seq)?,
+                ReplicaOutput::Zab(zab::ZabOutput::Resigned) => {
                     if let Some(done) = self.resigned.take() {
-                        // The caller may have timed out.
+                        // Sending fails only if the caller has stopped waiting for the resignation.
                         let _ = done.send(());
                     }
                 }
-                Output::Zab(output) => {
+                ReplicaOutput::Zab(output) => {
                     self.count_syncs(&output);
                     let peers = self.peers.as_mut().ok_or_else(no_peers)?;
                     peers.execute(output, &self.shared)?;
                 }
-                Output::RoleChanged(role) => {
+                ReplicaOutput::RoleChanged(role) => {
                     self.metrics.role_since_ms.store(self.clock.monotonic_ms(), Ordering::Relaxed);
                     tracing::info!(?role, zxid = %self.shared.tree().last_zxid(), "this member's role has changed");
                     self.role.send_replace(role);
                 }
-                Output::ReadOnly(serves) => {
-                    tracing::info!(enabled = serves, "read-only mode changed");
-                    self.read_only.store(serves, Ordering::Relaxed);
+                ReplicaOutput::ReadOnly(enabled) => {
+                    tracing::info!(enabled = enabled, "read-only mode changed");
+                    self.read_only.store(enabled, Ordering::Relaxed);
                 }
-                Output::Connected { conn, response } => {
-                    if !self.registry.queue(conn, Outgoing::Connected(response)) {
+                ReplicaOutput::Connected { conn, response } => {
+                    if !self.registry.queue(conn, OutgoingMessage::Connected(response)) {
                         self.metrics.stale_replies.add(1);
                     }
                 }
-                Output::Close { conn } => self.to_close.push_back(conn),
-                Output::FatalError(reason) => {
+                ReplicaOutput::Close { conn } => self.to_close.push_back(conn),
+                ReplicaOutput::FatalError(reason) => {
                     tracing::error!(%reason, "fatal replica error; stopping the server");
-                    return Err(Stopped);
+                    return Err(LoopStopped);
                 }
             }
         }
@@ -231,23 +231,23 @@ impl EventLoop {
     }
 
     /// Counts SNAP and DIFF/TRUNC syncs in the metrics.
-    fn count_syncs(&self, output: &zab::Output) {
+    fn count_syncs(&self, output: &zab::ZabOutput) {
         match output {
-            zab::Output::SendSnapshot { .. } => self.metrics.snapshots_sent.add(1),
-            zab::Output::Send { packet: Packet::Diff { .. } | Packet::Trunc { .. }, .. } => {
+            zab::ZabOutput::SendSnapshot { .. } => self.metrics.snapshots_sent.add(1),
+            zab::ZabOutput::Send { packet: ZabPacket::Diff { .. } | ZabPacket::Trunc { .. }, .. } => {
                 self.metrics.diffs_sent.add(1);
             }
             _ => {}
         }
     }
 
-    fn persist(&mut self, ticket: WriteSeq, write: DiskWrite) -> Result<(), Stopped> {
+    fn persist(&mut self, seq: WriteSeq, write: DiskWrite) -> Result<(), LoopStopped> {
         let DiskWrite::Append { zxid, payload } = write else {
-            let change = self.peers.as_ref().ok_or_else(no_peers)?.to_disk_change(&write)?;
-            self.tasks.push(DiskTask::Change { ticket, change, reload: false });
+            let operation = self.peers.as_ref().ok_or_else(no_peers)?.to_disk_operation(&write)?;
+            self.tasks.push(DiskTask::Operation { seq, operation, reload: false });
             return Ok(());
         };
-        if self.peers.is_some() && matches!(self.replica.role(), Role::Leading { .. }) {
+        if self.peers.is_some() && matches!(self.replica.role(), ZabRole::Leading { .. }) {
             self.metrics.proposal_sizes.add_one(payload.len() as u64);
         }
         if !matches!(self.tasks.last(), Some(DiskTask::Append(_))) {
@@ -255,30 +255,30 @@ impl EventLoop {
         }
         if let Some(DiskTask::Append(batch)) = self.tasks.last_mut() {
             batch.entries.push((zxid, payload));
-            batch.through = ticket;
+            batch.through = seq;
         }
         Ok(())
     }
 
     /// Requests a state reload after the given disk operation, which must be the most recently queued task.
-    fn reload_after(&mut self, expected: WriteSeq) -> Result<(), Stopped> {
+    fn reload_after(&mut self, expected: WriteSeq) -> Result<(), LoopStopped> {
         match self.tasks.last_mut() {
-            Some(DiskTask::Change { ticket, reload, .. }) if *ticket == expected => {
+            Some(DiskTask::Operation { seq, reload, .. }) if *seq == expected => {
                 *reload = true;
                 Ok(())
             }
             _ => {
                 tracing::error!(
-                    ticket = expected,
+                    seq = expected,
                     "internal error: state reload does not follow the last disk operation; stopping the server"
                 );
-                Err(Stopped)
+                Err(LoopStopped)
             }
         }
     }
 
     /// Ends an iteration: wakes the connection and peer tasks that have output, and submits the buffered disk tasks.
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), LoopStopped> {
         self.registry.wake();
         if let Some(peers) = &self.peers {
             peers.wake();
@@ -295,12 +295,12 @@ impl EventLoop {
                 self.metrics.disk_queue.fetch_add(batch.entries.len(), Ordering::Relaxed);
             }
         }
-        self.disk.send(tasks).map_err(|_| Stopped)
+        self.disk.send(tasks).map_err(|_| LoopStopped)
     }
 }
 
 /// Logs an ensemble-only output on a standalone server. The server must stop, since faking a result would be unsafe.
-fn no_peers() -> Stopped {
+fn no_peers() -> LoopStopped {
     tracing::error!("internal error: ensemble operation on a standalone server; stopping the server");
-    Stopped
+    LoopStopped
 }

@@ -3,13 +3,13 @@
 
 use std::collections::VecDeque;
 
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 
 /// The priority queue and the client queue of the event loop.
 #[derive(Default)]
 pub(crate) struct EventQueues {
-    priority: VecDeque<Event>,
-    clients: VecDeque<Event>,
+    priority: VecDeque<LoopEvent>,
+    clients: VecDeque<LoopEvent>,
 }
 
 impl EventQueues {
@@ -18,24 +18,26 @@ impl EventQueues {
     }
 
     /// Pops the next peer, disk or admin event.
-    pub(crate) fn pop_priority(&mut self) -> Option<Event> {
+    pub(crate) fn pop_priority(&mut self) -> Option<LoopEvent> {
         self.priority.pop_front()
     }
 
     /// Pops the next client event.
-    pub(crate) fn pop_client(&mut self) -> Option<Event> {
+    pub(crate) fn pop_client(&mut self) -> Option<LoopEvent> {
         self.clients.pop_front()
     }
 
     /// Returns the unprocessed part of a client event to the front of its queue.
-    pub(crate) fn requeue_client(&mut self, event: Event) {
+    pub(crate) fn requeue_client(&mut self, event: LoopEvent) {
         self.clients.push_front(event);
     }
 
     /// Appends an event to the queue for its kind.
-    pub(crate) fn push(&mut self, event: Event) {
+    pub(crate) fn push(&mut self, event: LoopEvent) {
         match event {
-            Event::Connect { .. } | Event::Requests { .. } | Event::Disconnected(_) => self.clients.push_back(event),
+            LoopEvent::Connect { .. } | LoopEvent::Requests { .. } | LoopEvent::Disconnected(_) => {
+                self.clients.push_back(event);
+            }
             _ => self.priority.push_back(event),
         }
     }
@@ -48,17 +50,21 @@ mod tests {
     #[test]
     fn priority_and_client_events_are_queued_separately_in_order() {
         let mut queues = EventQueues::default();
-        for event in [Event::Disconnected(1), Event::Persisted(7), Event::Disconnected(2), Event::Persisted(8)] {
+        for event in
+            [LoopEvent::Disconnected(1), LoopEvent::Persisted(7), LoopEvent::Disconnected(2), LoopEvent::Persisted(8)]
+        {
             queues.push(event);
         }
         assert!(matches!(
             (queues.pop_priority(), queues.pop_priority()),
-            (Some(Event::Persisted(7)), Some(Event::Persisted(8)))
+            (Some(LoopEvent::Persisted(7)), Some(LoopEvent::Persisted(8)))
         ));
-        let Some(taken @ Event::Disconnected(1)) = queues.pop_client() else { panic!("client events were reordered") };
+        let Some(taken @ LoopEvent::Disconnected(1)) = queues.pop_client() else {
+            panic!("client events were reordered")
+        };
         queues.requeue_client(taken);
-        assert!(matches!(queues.pop_client(), Some(Event::Disconnected(1))));
-        assert!(matches!(queues.pop_client(), Some(Event::Disconnected(2))) && queues.pop_priority().is_none());
+        assert!(matches!(queues.pop_client(), Some(LoopEvent::Disconnected(1))));
+        assert!(matches!(queues.pop_client(), Some(LoopEvent::Disconnected(2))) && queues.pop_priority().is_none());
         assert!(queues.is_empty());
     }
 }

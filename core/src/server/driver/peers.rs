@@ -8,48 +8,48 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use crate::replica::SharedState;
+use crate::replica::SharedReplicaState;
 use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
-use crate::server::disk::history::{HistoryReaders, HistoryRequest};
-use crate::server::disk::writer::Change;
-use crate::server::mailbox::{Event, Mailbox, Stopped};
+use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
+use crate::server::disk::writer::DiskOperation;
+use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
 use crate::server::quorum::{QuorumTransport, SnapshotSource, SnapshotStore};
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::Packet;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::ZabPacket;
 use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, DiskWrite, LinkId, ServerId};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct LocalMember {
+pub(crate) struct ReconfigTargets {
     pub(crate) id: Option<ServerId>,
-    /// `None` if there is no configuration file or reconfiguration is disabled.
+    /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
     /// Publishes this server's client address from the active ensemble configuration.
     pub(crate) client_port: watch::Sender<Option<HostPort>>,
 }
 
 /// The connections to the other members, and the resources for syncing with them.
-pub(crate) struct Peers {
+pub(crate) struct PeerDriver {
     quorum: Arc<QuorumTransport>,
     received: Arc<ReceivedSnapshots>,
-    history: HistoryReaders,
+    history: LogHistoryReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: LocalMember,
+    own: ReconfigTargets,
 }
 
-impl Peers {
+impl PeerDriver {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<ReceivedSnapshots>,
-        (history, snapshot_size_factor): (HistoryReaders, f64),
-        own: LocalMember,
+        (history, snapshot_size_factor): (LogHistoryReaders, f64),
+        own: ReconfigTargets,
     ) -> Self {
-        Peers { quorum, received, history, snapshot_size_factor, own }
+        PeerDriver { quorum, received, history, snapshot_size_factor, own }
     }
 
     /// Returns the quorum transport.
@@ -57,17 +57,17 @@ impl Peers {
         Arc::clone(&self.quorum)
     }
 
-    /// Wakes the tasks that send the packets queued by [`Peers::execute`].
+    /// Wakes the tasks that send the packets queued by [`PeerDriver::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
     }
 
     /// Updates per-link state before Zab receives `input`. A closed link loses its log reader and any received
     /// snapshot.
-    pub(crate) fn on_input(&mut self, input: &zab::Input) {
+    pub(crate) fn on_input(&mut self, input: &zab::ZabInput) {
         match input {
-            zab::Input::Connected { link, .. } => self.received.open(*link),
-            zab::Input::LinkClosed { link } => {
+            zab::ZabInput::Connected { link, .. } => self.received.open(*link),
+            zab::ZabInput::LinkClosed { link } => {
                 self.history.stop(*link);
                 self.received.close(*link);
             }
@@ -75,35 +75,39 @@ impl Peers {
         }
     }
 
-    pub(crate) fn execute(&mut self, output: zab::Output, shared: &Arc<SharedState>) -> Result<(), Stopped> {
+    pub(crate) fn execute(
+        &mut self,
+        output: zab::ZabOutput,
+        shared: &Arc<SharedReplicaState>,
+    ) -> Result<(), LoopStopped> {
         match output {
-            zab::Output::Notify { to, notification } => self.quorum.notify(to, &notification),
-            zab::Output::Connect { leader } => self.quorum.connect(leader),
-            zab::Output::Send { link, packet } => {
-                if matches!(packet, Packet::NewLeader { .. }) {
+            zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
+            zab::ZabOutput::Connect { leader } => self.quorum.connect(leader),
+            zab::ZabOutput::Send { link, packet } => {
+                if matches!(packet, ZabPacket::NewLeader { .. }) {
                     // `NEWLEADER` ends the sync. If the learner falls behind again, it gets a new log reader.
                     self.history.stop(link);
                 }
                 self.quorum.send(link, &packet);
             }
-            zab::Output::SendSnapshot { link, zxid } => {
+            zab::ZabOutput::SendSnapshot { link, zxid } => {
                 tracing::info!(link, %zxid, "learner too far behind; sending snapshot");
                 self.quorum.send_snapshot(link, zxid, Box::new(LiveSnapshot::new(shared)));
             }
-            zab::Output::Flush { link } => self.quorum.notify_when_flushed(link),
-            zab::Output::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
-            zab::Output::ReadHistory { link, after, through, begun } => {
+            zab::ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),
+            zab::ZabOutput::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
+            zab::ZabOutput::ReadHistory { link, after, through, begun } => {
                 // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
                 let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
-                self.history.read(link, HistoryRequest { after, through, max_bytes });
+                self.history.read(link, LogRangeRequest { after, through, max_bytes });
             }
-            zab::Output::Disconnect { link } => self.quorum.disconnect(link),
-            zab::Output::MembersProposed(next) => {
+            zab::ZabOutput::Disconnect { link } => self.quorum.disconnect(link),
+            zab::ZabOutput::MembersProposed(next) => {
                 self.update_config_files(|files| files.propose(&next))?;
             }
-            zab::Output::Reachable(members) => self.quorum.set_members(&members),
-            zab::Output::Activated(members) => {
+            zab::ZabOutput::Reachable(members) => self.quorum.set_members(&members),
+            zab::ZabOutput::Activated(members) => {
                 let text = members.to_string();
                 // Log the version as a separate field.
                 let list: Vec<&str> = text.lines().filter(|line| !line.starts_with("version=")).collect();
@@ -119,7 +123,7 @@ impl Peers {
     }
 
     /// Moves the client port to this server's address in `members`. Does nothing if `members` has no such address.
-    fn move_client_port(&self, members: &Ensemble) {
+    fn move_client_port(&self, members: &EnsembleConfig) {
         let own = self.own.id.and_then(|id| members.members.get(&id));
         if let Some(client) = own.and_then(|own| own.client.as_ref()) {
             self.own.client_port.send_replace(Some(client.clone()));
@@ -128,30 +132,37 @@ impl Peers {
 
     /// Updates the dynamic configuration files. Failure is fatal, because members that restart with a stale membership
     /// could form a separate quorum.
-    fn update_config_files(&self, write: impl FnOnce(&DynamicConfigFiles) -> io::Result<()>) -> Result<(), Stopped> {
+    fn update_config_files(
+        &self,
+        write: impl FnOnce(&DynamicConfigFiles) -> io::Result<()>,
+    ) -> Result<(), LoopStopped> {
         let Some(files) = &self.own.files else { return Ok(()) };
         write(files).map_err(|error| {
             tracing::error!(%error, ?files, "cannot write the dynamic configuration; stopping the server");
-            Stopped
+            LoopStopped
         })
     }
 
     /// Converts a Zab write, other than a log append, into a disk operation.
-    pub(crate) fn to_disk_change(&self, write: &DiskWrite) -> Result<Change, Stopped> {
+    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskOperation, LoopStopped> {
         match *write {
-            DiskWrite::AcceptedEpoch(epoch) => Ok(Change::AcceptedEpoch(epoch)),
-            DiskWrite::CurrentEpoch(epoch) => Ok(Change::CurrentEpoch(epoch)),
-            DiskWrite::Truncate { to } => Ok(Change::Truncate { to }),
+            DiskWrite::AcceptedEpoch(epoch) => Ok(DiskOperation::AcceptedEpoch(epoch)),
+            DiskWrite::CurrentEpoch(epoch) => Ok(DiskOperation::CurrentEpoch(epoch)),
+            DiskWrite::Truncate { to } => Ok(DiskOperation::Truncate { to }),
             DiskWrite::InstallSnapshot { link, zxid } => {
                 let received = self.received.take(link).filter(|snapshot| snapshot.zxid() == zxid);
-                received.map(|snapshot| Change::Install(Box::new(snapshot))).ok_or_else(|| {
-                    tracing::error!(link, %zxid, "internal error: the snapshot to install is missing; stopping the server");
-                    Stopped
+                received.map(|snapshot| DiskOperation::Install(Box::new(snapshot))).ok_or_else(|| {
+                    tracing::error!(
+                        link,
+                        %zxid,
+                        "internal error: the snapshot to install is missing; stopping the server"
+                    );
+                    LoopStopped
                 })
             }
             DiskWrite::Append { .. } => {
                 tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
-                Err(Stopped)
+                Err(LoopStopped)
             }
         }
     }
@@ -160,13 +171,13 @@ impl Peers {
 /// A fuzzy snapshot to stream to a learner. The tree keeps changing during the traversal, and the transactions sent
 /// afterwards make the learner's copy consistent.
 struct LiveSnapshot {
-    shared: Arc<SharedState>,
+    shared: Arc<SharedReplicaState>,
     cursor: SnapshotCursor,
     sessions: BTreeMap<i64, i32>,
 }
 
 impl LiveSnapshot {
-    fn new(shared: &Arc<SharedState>) -> Self {
+    fn new(shared: &Arc<SharedReplicaState>) -> Self {
         // Sessions only change under the tree lock, so holding it gives a consistent view of both.
         let tree = shared.tree();
         LiveSnapshot { cursor: SnapshotCursor::new(&tree), sessions: shared.sessions(), shared: Arc::clone(shared) }
@@ -185,12 +196,12 @@ impl SnapshotSource for LiveSnapshot {
 pub(crate) struct ReceivedSnapshots {
     snapshot_dir: PathBuf,
     options: RecoverOptions,
-    events: Mailbox,
+    events: LoopEventSender,
     waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshot>>>,
 }
 
 impl ReceivedSnapshots {
-    pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: Mailbox) -> Self {
+    pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: LoopEventSender) -> Self {
         ReceivedSnapshots { snapshot_dir, options, events, waiting: Mutex::default() }
     }
 
@@ -223,7 +234,7 @@ impl SnapshotStore for ReceivedSnapshots {
         let received = received.map_err(io::Error::other)?;
         if let Some(members) = stored_membership(received.tree()) {
             // The send fails only if the server is stopping.
-            let _ = self.events.send(Event::Peer(zab::Input::SnapshotMembers { link, members }.into()));
+            let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
         if let Some(slot) = self.waiting().get_mut(&link) {
             *slot = Some(received);

@@ -28,10 +28,10 @@ const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 pub(crate) type ClientAddressReceiver = watch::Receiver<Option<HostPort>>;
 
 pub(crate) struct ClientPort {
-    /// `None` if neither the new nor the old address could be bound.
+    /// The listening socket. `None` if a rebind failed and the old address could not be bound again.
     listener: Option<TcpListener>,
     address: watch::Sender<SocketAddr>,
-    /// `None` once the sender is dropped and the address can no longer change.
+    /// Receives changes of the configured client address. `None` once the sender is dropped.
     configured: Option<ClientAddressReceiver>,
     rebind: Option<PendingRebind>,
     backlog: u32,
@@ -56,7 +56,7 @@ impl ClientPort {
         let failed = |source| ServerError::Bind { address, source };
         let backlog = backlog.unwrap_or(BACKLOG);
         let listener = bind::listen(address, backlog).map_err(failed)?;
-        let (address, _) = watch::channel(taken(address, &listener).map_err(failed)?);
+        let (address, _) = watch::channel(bound_address(address, &listener).map_err(failed)?);
         Ok(ClientPort { listener: Some(listener), address, configured: Some(configured), rebind: None, backlog })
     }
 
@@ -109,7 +109,7 @@ impl ClientPort {
             self.listener = self.listener.take().or_else(|| bind::listen(old, backlog).ok());
         })?;
         tracing::info!(%old, address = %new, "client address changed by reconfiguration");
-        self.address.send_replace(taken(new, &listener).unwrap_or(new));
+        self.address.send_replace(bound_address(new, &listener).unwrap_or(new));
         self.listener = Some(listener);
         Ok(())
     }
@@ -150,14 +150,14 @@ async fn resolve(target: HostPort) -> io::Result<SocketAddr> {
 }
 
 /// Returns the requested IP address combined with the port that was actually bound.
-fn taken(requested: SocketAddr, listener: &TcpListener) -> io::Result<SocketAddr> {
+fn bound_address(requested: SocketAddr, listener: &TcpListener) -> io::Result<SocketAddr> {
     Ok(SocketAddr::new(requested.ip(), listener.local_addr()?.port()))
 }
 
 pub(crate) struct ClientPorts {
     plain: Option<ClientPort>,
     secure: Option<ClientPort>,
-    /// The protocols accepted on the `plain` port.
+    /// The protocols accepted on the `plain` port: `Unified` if `client.portUnification` is set, otherwise `Plain`.
     tls_mode: TlsMode,
 }
 
@@ -210,7 +210,7 @@ mod tests {
     }
 
     /// Returns an unused address. Prefers 127.0.1.1, where outgoing connections cannot take the port in the meantime.
-    fn free() -> SocketAddr {
+    fn unused_address() -> SocketAddr {
         let apart = std::net::TcpListener::bind("127.0.1.1:0").or_else(|_| std::net::TcpListener::bind("127.0.0.1:0"));
         apart.unwrap().local_addr().unwrap()
     }
@@ -229,7 +229,7 @@ mod tests {
     #[tokio::test]
     async fn rebinds_on_reconfiguration_and_keeps_connections() {
         let (members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
         let mut address = port.address();
         let old = *address.borrow();
         let mut before = TcpStream::connect(old).await.unwrap();
@@ -239,7 +239,7 @@ mod tests {
                 drop(port.accept().await.unwrap());
             }
         });
-        let new = free();
+        let new = unused_address();
         members.send_replace(Some(host_port(new)));
         address.wait_for(|address| *address == new).await.unwrap();
         assert!(is_open(new).await && !is_open(old).await);
@@ -261,15 +261,15 @@ mod tests {
     #[tokio::test]
     async fn keeps_the_old_address_if_rebinding_fails() {
         let (_members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
         let old = *port.address().borrow();
-        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let _neighbour = std::net::TcpListener::bind(("127.0.0.2", old.port())).unwrap();
         // Three failures: a port in use, a non-local address, and a conflicting wildcard address. The last one closes
         // and reopens the old listener.
         let elsewhere = |host: &str, port| HostPort { host: host.to_owned(), port };
         let targets =
-            [host_port(taken.local_addr().unwrap()), elsewhere("192.0.2.1", 1), elsewhere("0.0.0.0", old.port())];
+            [host_port(occupied.local_addr().unwrap()), elsewhere("192.0.2.1", 1), elsewhere("0.0.0.0", old.port())];
         for target in targets {
             rebind_once(&mut port, target.clone()).await;
             assert!(*port.address().borrow() == old && is_open(old).await, "{target}");
@@ -281,14 +281,14 @@ mod tests {
     #[tokio::test]
     async fn retries_until_the_new_address_is_free() {
         let (members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
         let mut address = port.address();
         let old = *address.borrow();
-        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let new = taken.local_addr().unwrap();
+        let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let new = occupied.local_addr().unwrap();
         rebind_once(&mut port, host_port(new)).await;
         assert!(*address.borrow() == old && is_open(old).await);
-        drop(taken);
+        drop(occupied);
         let running = tokio::spawn(async move { while port.accept().await.is_ok() {} });
         let moved = address.wait_for(|address| *address == new);
         tokio::time::timeout(Duration::from_mins(2), moved).await.unwrap().unwrap();

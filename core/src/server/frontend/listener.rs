@@ -13,17 +13,17 @@ use tokio::net::TcpStream;
 
 use super::admission::{ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPorts;
-use super::connection::{ClosedBy, Connection, take_word};
+use super::connection::{ClientConnection, ClosedBy, take_word};
 use crate::replica::ConnId;
 use crate::server::ServerContext;
 use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
 use crate::server::context::connection_stats::{CompletedRequest, OP_SESSION};
-use crate::server::context::registry::{ConnectionHandle, Outgoing};
+use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::socket::ClientSocket;
 use crate::server::context::throttle::ConnectKind;
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 use crate::server::monitor::four_letter::{self, SET_TRACE_MASK};
-use crate::state::watch::ClientId;
+use crate::state::watch::WatchBudgetKey;
 use crate::wire::frame;
 use crate::wire::jute::Decode;
 use crate::wire::proto::{ConnectRequest, ConnectResponse};
@@ -117,8 +117,9 @@ async fn serve(
     let mut handshake =
         SessionHandshake { context: &context, conn, handle: &handle, permit: &permit, stream: &mut stream, input };
     let (session, input) = (handshake.open().await, handshake.input);
-    let connection = session
-        .map(|session| Box::new(Connection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input)));
+    let connection = session.map(|session| {
+        Box::new(ClientConnection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input))
+    });
     context.tasks.clone().spawn(async move {
         let closed_by = match connection {
             Ok(connection) => {
@@ -143,11 +144,11 @@ fn unregister(context: &ServerContext, conn: ConnId, closed_by: ClosedBy) {
     }
     context.registry.remove(conn);
     // The send fails only if the server is stopping, which needs no notification.
-    let _ = context.events.send(Event::Disconnected(conn));
+    let _ = context.events.send(LoopEvent::Disconnected(conn));
 }
 
 /// Returns the key for the per-address watch limit.
-fn watch_budget_key(address: IpAddr) -> ClientId {
+fn watch_budget_key(address: IpAddr) -> WatchBudgetKey {
     match address {
         IpAddr::V4(address) => u32::from(address).into(),
         IpAddr::V6(address) => address.into(),
@@ -184,7 +185,11 @@ impl SessionHandshake<'_> {
         };
         let Ok(first) = first_frame else {
             self.context.metrics.sessionless_expired.add(1);
-            tracing::info!(remote = %self.handle.remote, timeout = ?timeout, "no connect request in time; closing connection");
+            tracing::info!(
+                remote = %self.handle.remote,
+                timeout = ?timeout,
+                "no connect request in time; closing connection"
+            );
             return Err(ClosedBy::Server);
         };
         let Some(frame) = first? else { return Err(ClosedBy::Server) };
@@ -192,7 +197,11 @@ impl SessionHandshake<'_> {
         let request = match ConnectRequest::from_bytes(&frame) {
             Ok(request) => request,
             Err(error) => {
-                tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that did not start with a connect request");
+                tracing::warn!(
+                    remote = %self.handle.remote,
+                    %error,
+                    "closing a connection that did not start with a connect request"
+                );
                 return Err(ClosedBy::Server);
             }
         };
@@ -207,12 +216,12 @@ impl SessionHandshake<'_> {
             }
         }
         let (conn, events) = (self.conn, &self.context.events);
-        events.send(Event::Connect { conn, request }).map_err(|_| ClosedBy::Server)?;
+        events.send(LoopEvent::Connect { conn, request }).map_err(|_| ClosedBy::Server)?;
         let message = tokio::select! {
             message = self.handle.recv() => message,
             () = handle.closed() => return Err(ClosedBy::Server),
         };
-        let Outgoing::Connected(response) = message else { return Err(ClosedBy::Server) };
+        let OutgoingMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
         self.send_response(&response, since_ms).await
     }
 
@@ -234,7 +243,10 @@ impl SessionHandshake<'_> {
         while !self.permit.try_count_session(self.context.clock.monotonic_ms()) {
             if !std::mem::replace(&mut has_warned, true) {
                 let remote = self.handle.remote;
-                tracing::warn!(%remote, "too many unclosed sessions from this address; delaying new session until some expire");
+                tracing::warn!(
+                    %remote,
+                    "too many unclosed sessions from this address; delaying new session until some expire"
+                );
             }
             tokio::time::sleep(SESSION_RETRY_INTERVAL).await;
         }
@@ -244,14 +256,17 @@ impl SessionHandshake<'_> {
     fn admit(&self, request: &ConnectRequest) -> Result<(), ClosedBy> {
         let context = self.context;
         context.metrics.connection_requests.add(1);
-        let weight = if request.session_id == 0 { ConnectKind::Open } else { ConnectKind::Renew };
-        let admitted = context.new_sessions.admit(weight, context.clock.monotonic_ms(), fastrand::f64());
+        let kind = if request.session_id == 0 { ConnectKind::Open } else { ConnectKind::Renew };
+        let admitted = context.new_sessions.admit(kind, context.clock.monotonic_ms(), fastrand::f64());
         context.metrics.token_deficit.add(context.new_sessions.deficit());
         if admitted {
             return Ok(());
         }
         context.metrics.connections_rejected.add(1);
-        tracing::warn!(remote = %self.handle.remote, "rejecting session: rate limit reached (connection_throttle_tokens)");
+        tracing::warn!(
+            remote = %self.handle.remote,
+            "rejecting session: rate limit reached (connection_throttle_tokens)"
+        );
         Err(ClosedBy::Server)
     }
 
@@ -289,8 +304,9 @@ impl SessionHandshake<'_> {
             }
             FirstMessage::Word(word, trace_mask) => {
                 metrics.bytes_received.add(word.len() as u64);
-                let listing = &self.context.registry.large_response_permit;
-                let _permit = if four_letter::has_large_response(word) { listing.acquire().await.ok() } else { None };
+                let large_responses = &self.context.registry.large_response_permit;
+                let _permit =
+                    if four_letter::has_large_response(word) { large_responses.acquire().await.ok() } else { None };
                 let answer = four_letter::answer(self.context, self.handle, word, trace_mask).await;
                 let answer = answer.ok_or(ClosedBy::Server)?;
                 self.stream.write_all(answer.as_bytes()).await.map_err(|_| ClosedBy::Server)?;
@@ -313,7 +329,11 @@ impl SessionHandshake<'_> {
                 Ok(Some(frame)) => return Ok(FirstMessage::Frame(frame)),
                 Ok(None) => {}
                 Err(_) if frame::is_tls(&self.input) => {
-                    tracing::warn!(remote = %self.handle.remote, "closing a connection that speaks TLS at clientPort: use secureClientPort, or set client.portUnification=true");
+                    tracing::warn!(
+                        remote = %self.handle.remote,
+                        "closing a connection that speaks TLS at clientPort: use secureClientPort, or set \
+                         client.portUnification=true"
+                    );
                     return Err(ClosedBy::Server);
                 }
                 Err(error) => {

@@ -13,18 +13,18 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use super::context::client_tls::ClientTls;
+use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
-use super::mailbox::Event;
-use super::telemetry::metrics::{Distribution, Metrics, SummarySnapshot};
+use super::mailbox::LoopEvent;
+use super::telemetry::metrics::{Histogram, ServerMetrics, SummaryValues};
 use super::{ServerContext, VERSION};
-use crate::zab::{LearnerStats, Role};
+use crate::zab::{LearnerStats, ZabRole};
 
 /// Returns the `mntr` output, or `None` if the server is stopping.
 pub(super) async fn mntr(context: &ServerContext) -> Option<String> {
     let learner_stats = if context.config.is_distributed() {
         let (answer, learner_stats) = oneshot::channel();
-        context.events.send(Event::GetLearnerStats(answer)).ok()?;
+        context.events.send(LoopEvent::GetLearnerStats(answer)).ok()?;
         learner_stats.await.ok()?
     } else {
         None
@@ -51,13 +51,13 @@ pub(super) fn text(context: &ServerContext, learner_stats: Option<&LearnerStats>
         line(&mut text, "", name, value);
     }
     for (name, summary) in summaries(&context.metrics) {
-        reading(&mut text, name, summary.read());
+        write_summary(&mut text, name, summary.read());
     }
     for (name, distribution) in distributions(&context.metrics) {
-        reading(&mut text, name, distribution.read());
-        let shares = ["p50_", "p95_", "p99_", "p999_"].into_iter();
-        for (share, value) in shares.zip(distribution.percentiles([0.5, 0.95, 0.99, 0.999])) {
-            line(&mut text, share, name, value);
+        write_summary(&mut text, name, distribution.read());
+        let prefixes = ["p50_", "p95_", "p99_", "p999_"].into_iter();
+        for (prefix, value) in prefixes.zip(distribution.percentiles([0.5, 0.95, 0.99, 0.999])) {
+            line(&mut text, prefix, name, value);
         }
     }
     for (name, value) in queues(context) {
@@ -70,10 +70,10 @@ pub(super) fn text(context: &ServerContext, learner_stats: Option<&LearnerStats>
 fn peer_state(context: &ServerContext) -> Option<&'static str> {
     let role = context.config.is_distributed().then(|| *context.roles.borrow())?;
     Some(match role {
-        Role::Looking => "looking - election",
-        Role::Leading { .. } => "leading - broadcast",
-        Role::Following { .. } => "following - broadcast",
-        Role::Observing { .. } => "observing - broadcast",
+        ZabRole::Looking => "looking - election",
+        ZabRole::Leading { .. } => "leading - broadcast",
+        ZabRole::Following { .. } => "following - broadcast",
+        ZabRole::Observing { .. } => "observing - broadcast",
     })
 }
 
@@ -82,12 +82,12 @@ fn line(text: &mut String, prefix: &str, name: &str, value: impl std::fmt::Displ
     let _ = writeln!(text, "zk_{prefix}{name}\t{value}");
 }
 
-fn reading(text: &mut String, name: &str, reading: SummarySnapshot) {
-    line(text, "avg_", name, format_args!("{:?}", reading.average));
-    line(text, "min_", name, reading.min);
-    line(text, "max_", name, reading.max);
-    line(text, "cnt_", name, reading.count);
-    line(text, "sum_", name, reading.sum);
+fn write_summary(text: &mut String, name: &str, summary: SummaryValues) {
+    line(text, "avg_", name, format_args!("{:?}", summary.average));
+    line(text, "min_", name, summary.min);
+    line(text, "max_", name, summary.max);
+    line(text, "cnt_", name, summary.count);
+    line(text, "sum_", name, summary.sum);
 }
 
 pub(super) fn gauges(context: &ServerContext) -> Vec<(&'static str, String)> {
@@ -117,7 +117,7 @@ pub(super) fn gauges(context: &ServerContext) -> Vec<(&'static str, String)> {
         ("open_file_descriptor_count", open_files.map(|files| files.to_string())),
         ("uptime", Some(context.clock.monotonic_ms().to_string())),
         ("max_latency", Some(latency.max.to_string())),
-        ("outstanding_tls_handshake", Some(context.tls.as_ref().map_or(0, ClientTls::in_progress).to_string())),
+        ("outstanding_tls_handshake", Some(context.tls.as_ref().map_or(0, ClientTlsAcceptor::in_progress).to_string())),
         ("min_client_response_size", Some(metrics.response_sizes.min().to_string())),
         ("quorum_size", voters.map(|voters| voters.to_string())),
     ];
@@ -161,7 +161,7 @@ pub(super) fn file_descriptors() -> (Option<u64>, Option<u64>) {
 
 pub(super) fn counters(context: &ServerContext) -> [(&'static str, u64); 29] {
     let metrics = &context.metrics;
-    let tallies = context.shared.counters();
+    let counters = context.shared.counters();
     [
         ("proposal_count", metrics.ensemble.proposals.get()),
         ("watch_bytes", metrics.watch_bytes.get()),
@@ -174,7 +174,7 @@ pub(super) fn counters(context: &ServerContext) -> [(&'static str, u64); 29] {
         ("stale_requests", metrics.stale_requests.get()),
         ("connection_drop_count", metrics.connections_dropped.get()),
         ("learner_proposal_received_count", metrics.ensemble.proposals_received.get()),
-        ("digest_mismatches_count", tallies.digest_mismatches()),
+        ("digest_mismatches_count", counters.digest_mismatches()),
         ("bytes_received_count", metrics.bytes_received.get()),
         ("request_throttle_wait_count", metrics.throttle_waits.get()),
         ("ensemble_auth_success", metrics.ensemble_auth_success.get()),
@@ -188,14 +188,14 @@ pub(super) fn counters(context: &ServerContext) -> [(&'static str, u64); 29] {
         ("snap_count", metrics.snapshots_sent.get()),
         ("unsuccessful_handshake", metrics.tls_handshakes_failed.get()),
         ("commit_count", metrics.ensemble.commits.get()),
-        ("stale_sessions_expired", tallies.expired_sessions()),
+        ("stale_sessions_expired", counters.expired_sessions()),
         ("sync_processor_request_queued", metrics.disk_entries.get()),
         ("ensemble_auth_skip", metrics.ensemble_auth_skip.get()),
         ("tls_handshake_exceeded", metrics.tls_handshakes_exceeded.get()),
     ]
 }
 
-pub(super) fn summaries(metrics: &Metrics) -> [(&'static str, &Distribution); 19] {
+pub(super) fn summaries(metrics: &ServerMetrics) -> [(&'static str, &Histogram); 19] {
     [
         ("leader_unavailable_time", &metrics.ensemble.leader_unavailable_time),
         ("node_created_watch_count", &metrics.watchers_notified.created),
@@ -219,7 +219,7 @@ pub(super) fn summaries(metrics: &Metrics) -> [(&'static str, &Distribution); 19
     ]
 }
 
-pub(super) fn distributions(metrics: &Metrics) -> [(&'static str, &Distribution); 9] {
+pub(super) fn distributions(metrics: &ServerMetrics) -> [(&'static str, &Histogram); 9] {
     [
         ("prep_processor_queue_time_ms", &metrics.replica_queue_time),
         ("updatelatency", &metrics.update_latency),
@@ -238,25 +238,26 @@ fn is_backpressured(handle: &ConnectionHandle) -> bool {
     handle.session.load(Ordering::Relaxed) != 0 && !handle.reading.load(Ordering::Relaxed)
 }
 
-/// Returns the current depth of each server queue, in the order in which a request and its reply pass through them.
+/// Returns Menagerie's own metrics: queue depths, event-loop maxima and backpressure counts, roughly in the order in
+/// which a request and its reply pass through the server.
 pub(super) fn queues(context: &ServerContext) -> [(&'static str, u64); 14] {
     let handles = context.registry.all();
     let sum = |of: &dyn Fn(&ConnectionHandle) -> usize| -> u64 { handles.iter().map(|handle| of(handle) as u64).sum() };
     let metrics = &context.metrics;
     [
         ("input_bytes", sum(&|handle| handle.input_bytes.load(Ordering::Relaxed))),
-        ("line_requests", sum(&|handle| handle.pending_requests.load(Ordering::Relaxed))),
-        ("line_bytes", sum(&|handle| handle.pending_bytes.load(Ordering::Relaxed))),
+        ("pipeline_requests", sum(&|handle| handle.pending_requests.load(Ordering::Relaxed))),
+        ("pipeline_bytes", sum(&|handle| handle.pending_bytes.load(Ordering::Relaxed))),
         ("connections_not_read", sum(&|handle| usize::from(is_backpressured(handle)))),
         ("member_queue_requests", metrics.replica_queue.load(Ordering::Relaxed) as u64),
-        ("longest_turn_ms", metrics.iteration_time.read().max),
-        ("most_work_in_a_turn", metrics.iteration_work.read().max),
+        ("max_iteration_ms", metrics.iteration_time.read().max),
+        ("max_iteration_work", metrics.iteration_work.read().max),
         ("disk_queue_entries", metrics.disk_queue.load(Ordering::Relaxed) as u64),
         ("outgoing_queue_packets", sum(&|handle| handle.queued().0)),
         ("outgoing_queue_bytes", sum(&|handle| handle.queued().1)),
-        ("outgoing_queue_most_bytes", handles.iter().map(|handle| handle.queued().1 as u64).max().unwrap_or(0)),
-        ("connections_not_taking", sum(&|handle| usize::from(handle.writing.load(Ordering::Relaxed)))),
-        ("client_watches_most_bytes", context.shared.watches().max_client_bytes() as u64),
+        ("outgoing_queue_max_bytes", handles.iter().map(|handle| handle.queued().1 as u64).max().unwrap_or(0)),
+        ("connections_write_blocked", sum(&|handle| usize::from(handle.writing.load(Ordering::Relaxed)))),
+        ("client_watches_max_bytes", context.shared.watches().max_client_bytes() as u64),
         ("slow_readers_closed", metrics.slow_readers_closed.get()),
     ]
 }

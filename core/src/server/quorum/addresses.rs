@@ -3,29 +3,31 @@
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use crate::wire::HostPort;
-use crate::wire::ensemble::{Ensemble, Member, PeerAddress, Role};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole, PeerAddress};
 use crate::zab::ServerId;
 
 /// The current member list, shared by all network tasks.
 pub(super) struct PeerAddresses {
     own_id: ServerId,
-    members: RwLock<Ensemble>,
+    members: RwLock<EnsembleConfig>,
 }
 
 impl PeerAddresses {
-    pub(super) fn new(own_id: ServerId, ensemble: &Ensemble) -> Self {
+    pub(super) fn new(own_id: ServerId, ensemble: &EnsembleConfig) -> Self {
         PeerAddresses { own_id, members: RwLock::new(ensemble.clone()) }
     }
 
     /// Replaces the member list. Returns false if nothing changed.
     ///
-    /// If the new list omits this server, it keeps its old addresses as an observer: it must still advertise an address
-    /// to learn the current leader.
-    pub(super) fn set(&self, ensemble: &Ensemble) -> bool {
+    /// If the new list omits this server, the server stays listed as an observer with its old addresses, because it
+    /// must advertise an address to learn the current leader.
+    pub(super) fn set(&self, ensemble: &EnsembleConfig) -> bool {
         let mut next = ensemble.clone();
         let mut current = self.members.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(previous) = current.members.get(&self.own_id) {
-            next.members.entry(self.own_id).or_insert_with(|| Member { role: Role::Observer, ..previous.clone() });
+            next.members
+                .entry(self.own_id)
+                .or_insert_with(|| ConfiguredMember { role: MemberRole::Observer, ..previous.clone() });
         }
         let changed = *current != next;
         *current = next;
@@ -40,7 +42,7 @@ impl PeerAddresses {
     /// Returns true if `id` is a voting member.
     pub(super) fn is_voter(&self, id: ServerId) -> bool {
         let current = self.read();
-        current.members.get(&id).is_some_and(|member| member.role == Role::Participant)
+        current.members.get(&id).is_some_and(|member| member.role == MemberRole::Participant)
     }
 
     /// Returns the hosts of all members, as written in the configuration.
@@ -66,7 +68,7 @@ impl PeerAddresses {
         addresses.iter().map(|address| HostPort { host: address.host.clone(), port: port(address) }).collect()
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Ensemble> {
+    fn read(&self) -> RwLockReadGuard<'_, EnsembleConfig> {
         self.members.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

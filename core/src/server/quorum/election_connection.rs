@@ -8,13 +8,13 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
-use super::input::{InputSender, InputSink};
+use super::input::{PeerInputSender, PeerInputSink};
 use super::login;
 use super::security::{self, PeerReader, PeerStream, PeerWriter};
 use crate::wire::frame;
 use crate::wire::jute::Decode;
-use crate::wire::quorum::{ElectionGreeting, MAX_NOTIFICATION_BYTES, Notification};
-use crate::zab::{Input, ServerId};
+use crate::wire::quorum::{ElectionGreeting, MAX_NOTIFICATION_BYTES, VoteNotification};
+use crate::zab::{ServerId, ZabInput};
 
 /// Maximum bytes of notifications that one connection may queue for the event loop.
 const MAX_QUEUED_BYTES: u32 = 2 * MAX_NOTIFICATION_BYTES as u32;
@@ -45,7 +45,7 @@ pub(super) async fn run(
     stream: PeerStream,
     input: BytesMut,
     latest_notification: watch::Receiver<Bytes>,
-    inputs: &InputSink,
+    inputs: &PeerInputSink,
 ) -> io::Result<()> {
     enable_keepalive(&stream)?;
     let (reader, writer) = security::split(stream);
@@ -85,9 +85,9 @@ async fn read_notifications(
     peer: ServerId,
     mut reader: PeerReader,
     mut input: BytesMut,
-    inputs: &InputSink,
+    inputs: &PeerInputSink,
 ) -> io::Result<()> {
-    let inbox = InputSender::new(inputs, MAX_QUEUED_BYTES);
+    let sender = PeerInputSender::new(inputs, MAX_QUEUED_BYTES);
     loop {
         login::reject_unexpected_login(&input)?;
         security::reject_unexpected_tls(&input)?;
@@ -95,9 +95,9 @@ async fn read_notifications(
             if body.is_empty() {
                 return Err(io::Error::other("received an empty notification"));
             }
-            match Notification::from_bytes(&body) {
+            match VoteNotification::from_bytes(&body) {
                 Ok(notification) => {
-                    inbox.send(vec![Input::Notification { from: peer, notification }], body.len()).await;
+                    sender.send(vec![ZabInput::Notification { from: peer, notification }], body.len()).await;
                 }
                 Err(error) => tracing::info!(peer, %error, "ignoring a malformed election notification"),
             }

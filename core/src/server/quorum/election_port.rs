@@ -18,9 +18,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::security::{PeerStream, describe_error};
 use super::{TransportState, dial, election_connection};
 use crate::wire::jute::Encode;
-use crate::wire::quorum::{ElectionGreeting, Notification};
+use crate::wire::quorum::{ElectionGreeting, VoteNotification};
 use crate::wire::{HostPort, frame};
-use crate::zab::{Input, ServerId};
+use crate::zab::{ServerId, ZabInput};
 
 /// Initial and maximum backoff after a failed connection attempt or a short-lived connection.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
@@ -73,16 +73,16 @@ enum ElectionCommand {
 
 /// Handle to the task that manages election connections.
 #[derive(Clone)]
-pub(super) struct ElectionPort {
+pub(super) struct ElectionPortHandle {
     shared: Arc<TransportState>,
     commands: mpsc::UnboundedSender<ElectionCommand>,
     handshakes: Arc<Semaphore>,
 }
 
-impl ElectionPort {
+impl ElectionPortHandle {
     pub(super) fn start(shared: &Arc<TransportState>) -> Self {
         let (commands, mut receiver) = mpsc::unbounded_channel();
-        let mut table = ElectionPeers {
+        let mut table = ElectionPeerTable {
             shared: Arc::clone(shared),
             commands: commands.clone(),
             peers: BTreeMap::new(),
@@ -94,14 +94,14 @@ impl ElectionPort {
                 table.handle(command);
             }
         });
-        ElectionPort {
+        ElectionPortHandle {
             shared: Arc::clone(shared),
             commands,
             handshakes: Arc::new(Semaphore::new(MAX_PENDING_HANDSHAKES)),
         }
     }
 
-    pub(super) fn notify(&self, to: ServerId, notification: &Notification) {
+    pub(super) fn notify(&self, to: ServerId, notification: &VoteNotification) {
         let frame = frame::encode(notification);
         self.command(ElectionCommand::Notify { to, frame });
     }
@@ -131,8 +131,8 @@ impl ElectionPort {
                     return tracing::warn!("timed out waiting for the peer's greeting; closing election connection");
                 }
             };
-            if let Some(logins) = &elections.shared.settings.logins
-                && let Err(error) = logins
+            if let Some(auth) = &elections.shared.settings.auth
+                && let Err(error) = auth
                     .authenticate_incoming(&mut stream, &mut input, timeout, &elections.shared.addresses.hosts())
                     .await
             {
@@ -150,7 +150,7 @@ impl ElectionPort {
 }
 
 /// The state of all election peers, owned by a single task.
-struct ElectionPeers {
+struct ElectionPeerTable {
     shared: Arc<TransportState>,
     commands: mpsc::UnboundedSender<ElectionCommand>,
     peers: BTreeMap<ServerId, ElectionPeer>,
@@ -194,7 +194,7 @@ impl Default for ElectionPeer {
     }
 }
 
-impl ElectionPeers {
+impl ElectionPeerTable {
     fn handle(&mut self, command: ElectionCommand) {
         match command {
             ElectionCommand::Notify { to, frame } => {
@@ -226,7 +226,7 @@ impl ElectionPeers {
             ElectionCommand::Closed { peer, connection } => self.on_closed(peer, connection),
             ElectionCommand::Retry { peer } => self.dial(peer),
             ElectionCommand::MembersChanged => {
-                let ElectionPeers { shared, peers, .. } = self;
+                let ElectionPeerTable { shared, peers, .. } = self;
                 peers.retain(|peer, state| shared.addresses.is_member(*peer) || state.connection.is_some());
             }
         }
@@ -340,9 +340,9 @@ impl ElectionPeers {
             return;
         }
         state.warned = Some(Instant::now());
-        let at: Vec<String> = self.shared.addresses.election(peer).iter().map(ToString::to_string).collect();
-        let at = at.join(" ");
-        tracing::warn!(peer, at, %error, "cannot reach the election port of a member; retrying");
+        let addresses: Vec<String> = self.shared.addresses.election(peer).iter().map(ToString::to_string).collect();
+        let addresses = addresses.join(" ");
+        tracing::warn!(peer, addresses, %error, "cannot reach the election port of a member; retrying");
     }
 
     /// Schedules a connection attempt after the current backoff, and doubles the backoff.
@@ -377,7 +377,7 @@ impl ElectionPeers {
         // A replacement connection is also reported as up, so that the event loop resends its notification.
         if up || state.up != Some(false) {
             state.up = Some(up);
-            let input = if up { Input::ElectionLinkUp { peer } } else { Input::ElectionLinkDown { peer } };
+            let input = if up { ZabInput::ElectionLinkUp { peer } } else { ZabInput::ElectionLinkDown { peer } };
             (self.shared.inputs)(input.into());
         }
     }
@@ -403,8 +403,8 @@ async fn greet(
     let greeting = ElectionGreeting { server_id, addresses: shared.addresses.election(server_id), multi_address };
     stream.write_all(&greeting.to_bytes()).await?;
     stream.flush().await?;
-    let input = match &settings.logins {
-        Some(logins) => tokio::time::timeout(settings.greeting_timeout, logins.log_in(&mut stream, &host)).await??,
+    let input = match &settings.auth {
+        Some(auth) => tokio::time::timeout(settings.greeting_timeout, auth.log_in(&mut stream, &host)).await??,
         None => BytesMut::new(),
     };
     Ok((stream, input))

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::input::InputSender;
+use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
 use super::queue::{SendItem, SendQueue};
 use super::security::{self, PeerStream, PeerWriter};
@@ -22,8 +22,8 @@ use super::snapshots::SnapshotSource;
 use super::{TransportState, login};
 use crate::wire::Zxid;
 use crate::wire::jute::JuteWrite;
-use crate::wire::quorum::{Packet, SNAPSHOT_SIGNATURE, missing_packet_bytes, take_packet};
-use crate::zab::{Input, LinkId};
+use crate::wire::quorum::{SNAPSHOT_SIGNATURE, ZabPacket, missing_packet_bytes, take_packet};
+use crate::zab::{LinkId, ZabInput};
 
 /// Minimum interval between liveness reports while a partial packet or snapshot arrives, or a long write progresses.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,13 +32,14 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_BATCH_BYTES: usize = 64 * 1024;
 
 /// Size of a new read buffer, and the free space below which a new one is allocated, in bytes.
-const READ_CHUNK: usize = 64 * 1024;
+const READ_CHUNK_BYTES: usize = 64 * 1024;
 const MIN_READ_SPACE: usize = 4 * 1024;
 /// Maximum bytes per write call.
-const WRITE_CHUNK: usize = 128 * 1024;
+const WRITE_CHUNK_BYTES: usize = 128 * 1024;
 
-/// The sending side of one link.
-pub(super) struct Link {
+/// The state of one link that its task shares with the event loop: the send queue, and the signals to pause reads and
+/// to close.
+pub(super) struct QuorumLink {
     pub(super) id: LinkId,
     pub(super) queue: SendQueue,
     /// Whether data has been queued since the writer was last woken.
@@ -50,7 +51,7 @@ pub(super) struct Link {
 
 /// Packets that were read together.
 struct PacketBatch {
-    packets: Vec<Input>,
+    packets: Vec<ZabInput>,
     /// Total size in bytes.
     length: usize,
     /// The zxid of the snapshot that follows, if the last packet is SNAP.
@@ -69,19 +70,19 @@ pub(super) enum LinkDirection {
 /// Runs a link until it closes. `input` holds the bytes already read from `stream`.
 pub(super) async fn run(
     shared: &TransportState,
-    link: &Link,
+    link: &QuorumLink,
     stream: PeerStream,
     input: BytesMut,
     direction: LinkDirection,
 ) -> io::Result<()> {
     let (read, write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
-    let reader = Reader {
+    let reader = LinkReader {
         shared,
         link,
         read,
         input,
-        inbox: InputSender::new(&shared.inputs, max_queued_bytes),
+        sender: PeerInputSender::new(&shared.inputs, max_queued_bytes),
         last_liveness_report: Instant::now(),
     };
     tokio::select! {
@@ -92,7 +93,7 @@ pub(super) async fn run(
 
 async fn write_all(
     shared: &TransportState,
-    link: &Link,
+    link: &QuorumLink,
     mut write: PeerWriter,
     direction: LinkDirection,
 ) -> io::Result<()> {
@@ -103,7 +104,7 @@ async fn write_all(
                 link.queue.recycle(packets);
             }
             SendItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
-            SendItem::FlushMarker => (shared.inputs)(Input::Flushed { link: link.id }.into()),
+            SendItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
         }
     }
     Ok(())
@@ -118,11 +119,11 @@ async fn write_packets(
     direction: LinkDirection,
 ) -> io::Result<()> {
     let mut last_report = Instant::now();
-    for chunk in packets.chunks(WRITE_CHUNK) {
+    for chunk in packets.chunks(WRITE_CHUNK_BYTES) {
         write.write_all(chunk).await?;
         if direction == LinkDirection::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
             last_report = Instant::now();
-            (shared.inputs)(Input::LinkActivity { link }.into());
+            (shared.inputs)(ZabInput::LinkActivity { link }.into());
         }
     }
     write.flush().await
@@ -149,7 +150,7 @@ async fn write_snapshot(
         write.write_all(&chunk).await?;
         if last_report.elapsed() >= LIVENESS_INTERVAL {
             last_report = Instant::now();
-            (shared.inputs)(Input::LinkActivity { link }.into());
+            (shared.inputs)(ZabInput::LinkActivity { link }.into());
         }
     }
     // Check the result first: a truncated snapshot must not be followed by the signature.
@@ -158,20 +159,20 @@ async fn write_snapshot(
     signature.put_str(SNAPSHOT_SIGNATURE);
     write.write_all(&signature).await?;
     write.flush().await?;
-    (shared.inputs)(Input::LinkActivity { link }.into());
+    (shared.inputs)(ZabInput::LinkActivity { link }.into());
     Ok(())
 }
 
-struct Reader<'a> {
+struct LinkReader<'a> {
     shared: &'a TransportState,
-    link: &'a Link,
+    link: &'a QuorumLink,
     read: security::PeerReader,
     input: BytesMut,
-    inbox: InputSender,
+    sender: PeerInputSender,
     last_liveness_report: Instant,
 }
 
-impl Reader<'_> {
+impl LinkReader<'_> {
     async fn run(mut self, direction: LinkDirection) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
@@ -180,7 +181,7 @@ impl Reader<'_> {
             if snapshot.is_some() && direction == LinkDirection::Accepted {
                 return Err(io::Error::other("a learner sent a snapshot"));
             }
-            self.inbox.send(packets, length).await;
+            self.sender.send(packets, length).await;
             if let Some(zxid) = snapshot {
                 self.snapshot(zxid).await?;
             }
@@ -221,7 +222,7 @@ impl Reader<'_> {
     fn reserve_buffer(&mut self) {
         let missing = missing_packet_bytes(&self.input, self.shared.settings.max_packet_bytes);
         if self.input.capacity() - self.input.len() < missing.max(MIN_READ_SPACE) {
-            self.input.reserve(missing.max(READ_CHUNK));
+            self.input.reserve(missing.max(READ_CHUNK_BYTES));
         }
     }
 
@@ -236,11 +237,11 @@ impl Reader<'_> {
             && let Some(raw) =
                 take_packet(&mut self.input, self.shared.settings.max_packet_bytes).map_err(io::Error::other)?
         {
-            let packet = Packet::try_from(raw).map_err(io::Error::other)?;
-            if let Packet::Snap { zxid } = packet {
+            let packet = ZabPacket::try_from(raw).map_err(io::Error::other)?;
+            if let ZabPacket::Snap { zxid } = packet {
                 snapshot = Some(zxid);
             }
-            packets.push(Input::Packet { link: self.link.id, packet });
+            packets.push(ZabInput::Packet { link: self.link.id, packet });
         }
         Ok(PacketBatch { packets, length: before - self.input.len(), snapshot })
     }
@@ -248,7 +249,7 @@ impl Reader<'_> {
     async fn report_liveness(&mut self) {
         if self.last_liveness_report.elapsed() >= LIVENESS_INTERVAL {
             self.last_liveness_report = Instant::now();
-            self.inbox.send(vec![Input::LinkActivity { link: self.link.id }], 1).await;
+            self.sender.send(vec![ZabInput::LinkActivity { link: self.link.id }], 1).await;
         }
     }
 
@@ -269,7 +270,7 @@ impl Reader<'_> {
         }
         let rest = self.feed(chunks, &mut received).await?;
         self.input = rest.into_rest();
-        self.inbox.send(vec![Input::SnapshotReceived { link }], 1).await;
+        self.sender.send(vec![ZabInput::SnapshotReceived { link }], 1).await;
         Ok(())
     }
 

@@ -10,16 +10,17 @@ use bytes::BytesMut;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::link::{self, Link, LinkDirection};
+use super::link::{self, LinkDirection, QuorumLink};
 use super::queue::SendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::SnapshotSource;
 use super::{TransportState, dial};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
-use crate::zab::{Input, LinkId, ServerId};
+use crate::wire::quorum::ZabPacket;
+use crate::zab::{LinkId, ServerId, ZabInput};
 
-/// Maximum number of open links. Bounds the memory that peers can make this member hold.
+/// Number of open links at which incoming connections are refused. Bounds the memory that peers can make this member
+/// use.
 const MAX_LINKS: usize = 256;
 /// Maximum number of accepted connections that have not yet authenticated, if quorum authentication is enabled.
 const MAX_PENDING_LOGINS: usize = 128;
@@ -29,7 +30,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 /// All quorum links of this member.
 pub(super) struct QuorumLinks {
     shared: Arc<TransportState>,
-    table: Mutex<BTreeMap<LinkId, Arc<Link>>>,
+    table: Mutex<BTreeMap<LinkId, Arc<QuorumLink>>>,
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
@@ -48,7 +49,7 @@ impl QuorumLinks {
         }
     }
 
-    pub(super) fn send(&self, link: LinkId, packet: &Packet) {
+    pub(super) fn send(&self, link: LinkId, packet: &ZabPacket) {
         let table = self.table();
         let Some(link) = table.get(&link) else { return };
         link.queue.push(packet);
@@ -69,7 +70,7 @@ impl QuorumLinks {
     }
 
     pub(super) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
-        self.send(link, &Packet::Snap { zxid });
+        self.send(link, &ZabPacket::Snap { zxid });
         if let Some(link) = self.get(link) {
             link.queue.push_snapshot(source);
             link.needs_wake.store(true, Ordering::Relaxed);
@@ -98,8 +99,8 @@ impl QuorumLinks {
             tracing::warn!("too many connections on the quorum port; closing the new connection");
             return;
         }
-        let accepted = |link| Input::Accepted { link };
-        let Some(logins) = self.shared.settings.logins.clone() else {
+        let accepted = |link| ZabInput::Accepted { link };
+        let Some(auth) = self.shared.settings.auth.clone() else {
             return self.open(stream, BytesMut::new(), LinkDirection::Accepted, accepted);
         };
         let Ok(permit) = Arc::clone(&self.pending_logins).try_acquire_owned() else {
@@ -110,7 +111,7 @@ impl QuorumLinks {
         self.shared.spawn(async move {
             let (_permit, mut stream, mut input) = (permit, stream, BytesMut::new());
             let (timeout, hosts) = (links.shared.settings.init_timeout, links.shared.addresses.hosts());
-            match logins.authenticate_incoming(&mut stream, &mut input, timeout, &hosts).await {
+            match auth.authenticate_incoming(&mut stream, &mut input, timeout, &hosts).await {
                 Ok(()) => links.open(stream, input, LinkDirection::Accepted, accepted),
                 Err(error) => tracing::warn!(%error, "authentication failed; closing quorum connection"),
             }
@@ -130,11 +131,11 @@ impl QuorumLinks {
             };
             match dialled {
                 Ok((stream, input)) => {
-                    links.open(stream, input, LinkDirection::Dialled, |link| Input::Connected { link, leader });
+                    links.open(stream, input, LinkDirection::Dialled, |link| ZabInput::Connected { link, leader });
                 }
                 Err(error) => {
                     tracing::warn!(leader, %error, "cannot connect to the leader's quorum port");
-                    (links.shared.inputs)(Input::ConnectFailed { leader }.into());
+                    (links.shared.inputs)(ZabInput::ConnectFailed { leader }.into());
                 }
             }
         });
@@ -145,8 +146,8 @@ impl QuorumLinks {
         let timeout = self.shared.settings.leader_timeout;
         let (mut stream, host) =
             dial::connect_any(self.shared.addresses.quorum(leader), timeout, &self.shared.security).await?;
-        let input = match &self.shared.settings.logins {
-            Some(logins) => tokio::time::timeout(timeout, logins.log_in(&mut stream, &host)).await??,
+        let input = match &self.shared.settings.auth {
+            Some(auth) => tokio::time::timeout(timeout, auth.log_in(&mut stream, &host)).await??,
             None => BytesMut::new(),
         };
         Ok((stream, input))
@@ -158,10 +159,10 @@ impl QuorumLinks {
         stream: PeerStream,
         input: BytesMut,
         direction: LinkDirection,
-        opened: impl FnOnce(LinkId) -> Input,
+        opened: impl FnOnce(LinkId) -> ZabInput,
     ) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let link = Arc::new(Link {
+        let link = Arc::new(QuorumLink {
             id,
             queue: SendQueue::default(),
             needs_wake: AtomicBool::new(false),
@@ -182,7 +183,7 @@ impl QuorumLinks {
                 tracing::warn!(link = id, error = %describe_error(&error), "quorum connection failed");
             }
             links.table().remove(&id);
-            (links.shared.inputs)(Input::LinkClosed { link: id }.into());
+            (links.shared.inputs)(ZabInput::LinkClosed { link: id }.into());
         });
     }
 
@@ -191,11 +192,11 @@ impl QuorumLinks {
         self.table().values().all(|link| link.queue.is_empty())
     }
 
-    fn get(&self, link: LinkId) -> Option<Arc<Link>> {
+    fn get(&self, link: LinkId) -> Option<Arc<QuorumLink>> {
         self.table().get(&link).map(Arc::clone)
     }
 
-    fn table(&self) -> MutexGuard<'_, BTreeMap<LinkId, Arc<Link>>> {
+    fn table(&self) -> MutexGuard<'_, BTreeMap<LinkId, Arc<QuorumLink>>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::TransportState;
-use super::election_port::ElectionPort;
+use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::PeerStream;
 use crate::server::ServerError;
@@ -23,29 +23,29 @@ const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The wildcard address.
+/// The host that is bound if `quorumListenOnAllIPs` is set.
 const WILDCARD_HOST: &str = "0.0.0.0";
 /// Listen backlog of both ports.
 const BACKLOG: u32 = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum PortKind {
+enum PeerPortKind {
     Election,
     Quorum,
 }
 
-type ListenAddress = (PortKind, String, u16);
+type ListenAddress = (PeerPortKind, String, u16);
 
 /// This member's open election and quorum listeners.
 pub(super) struct PeerListeners {
     shared: Arc<TransportState>,
-    elections: ElectionPort,
+    elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
     open: Mutex<BTreeMap<ListenAddress, DropGuard>>,
 }
 
 impl PeerListeners {
-    pub(super) fn new(shared: Arc<TransportState>, elections: ElectionPort, links: Arc<QuorumLinks>) -> Self {
+    pub(super) fn new(shared: Arc<TransportState>, elections: ElectionPortHandle, links: Arc<QuorumLinks>) -> Self {
         PeerListeners { shared, elections, links, open: Mutex::default() }
     }
 
@@ -94,8 +94,8 @@ impl PeerListeners {
 
     fn bind_failed(&self, (port, host, number): &ListenAddress, source: io::Error) -> ServerError {
         let port = match port {
-            PortKind::Election => "election port",
-            PortKind::Quorum => "quorum port",
+            PeerPortKind::Election => "election port",
+            PeerPortKind::Quorum => "quorum port",
         };
         let address = HostPort { host: host.clone(), port: *number };
         ServerError::BindQuorum { server_id: self.shared.settings.server_id, port, address, source }
@@ -103,12 +103,17 @@ impl PeerListeners {
 
     fn wanted(&self) -> Vec<ListenAddress> {
         let TransportState { settings, addresses, .. } = &*self.shared;
-        let slot = |port, HostPort { host, port: number }| {
+        let listen_address = |port, HostPort { host, port: number }| {
             (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { host }, number)
         };
-        let election =
-            addresses.election(settings.server_id).into_iter().map(|address| slot(PortKind::Election, address));
-        let quorum = addresses.quorum(settings.server_id).into_iter().map(|address| slot(PortKind::Quorum, address));
+        let election = addresses
+            .election(settings.server_id)
+            .into_iter()
+            .map(|address| listen_address(PeerPortKind::Election, address));
+        let quorum = addresses
+            .quorum(settings.server_id)
+            .into_iter()
+            .map(|address| listen_address(PeerPortKind::Quorum, address));
         let quorum = quorum.filter(|_| addresses.is_voter(settings.server_id));
         let mut wanted: Vec<_> = election.chain(quorum).collect();
         wanted.sort();
@@ -116,11 +121,11 @@ impl PeerListeners {
         wanted
     }
 
-    fn accept(&self, port: PortKind, listener: TcpListener, closed: CancellationToken) {
+    fn accept(&self, port: PeerPortKind, listener: TcpListener, closed: CancellationToken) {
         let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
         let on_accepted = move |stream: PeerStream| match port {
-            PortKind::Election => elections.accepted(stream),
-            PortKind::Quorum => links.accepted(stream),
+            PeerPortKind::Election => elections.accepted(stream),
+            PeerPortKind::Quorum => links.accepted(stream),
         };
         let shared = Arc::clone(&self.shared);
         self.shared.spawn(async move {
@@ -129,9 +134,9 @@ impl PeerListeners {
                     accepted = listener.accept() => accepted,
                     () = closed.cancelled() => return,
                 };
-                match accepted.and_then(|(stream, from)| stream.set_nodelay(true).map(|()| (stream, from))) {
+                match accepted.and_then(|(stream, remote)| stream.set_nodelay(true).map(|()| (stream, remote))) {
                     Ok((stream, _)) if shared.security.is_plain() => on_accepted(PeerStream::Left(stream)),
-                    Ok((stream, from)) => open(&shared, port, stream, from, on_accepted.clone()),
+                    Ok((stream, remote)) => open(&shared, port, stream, remote, on_accepted.clone()),
                     Err(error) => {
                         tracing::warn!(%error, ?port, "cannot accept a connection from another member");
                         tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -146,28 +151,33 @@ impl PeerListeners {
 /// `on_accepted`.
 fn open(
     shared: &Arc<TransportState>,
-    port: PortKind,
+    port: PeerPortKind,
     stream: TcpStream,
-    from: SocketAddr,
+    remote: SocketAddr,
     on_accepted: impl FnOnce(PeerStream) + Send + 'static,
 ) {
-    let Ok(slot) = Arc::clone(&shared.tls_handshakes).try_acquire_owned() else {
-        tracing::warn!(%from, ?port, "too many pending TLS handshakes from members; closing the new connection");
+    let Ok(permit) = Arc::clone(&shared.tls_handshakes).try_acquire_owned() else {
+        tracing::warn!(%remote, ?port, "too many pending TLS handshakes from members; closing the new connection");
         return;
     };
     let this = Arc::clone(shared);
     shared.spawn(async move {
         let hosts = this.addresses.hosts();
         let opened =
-            tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, from, &hosts)).await;
-        drop(slot);
+            tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, remote, &hosts)).await;
+        drop(permit);
         match opened {
             Ok(Ok(stream)) => on_accepted(stream),
             Ok(Err(error)) => {
-                tracing::warn!(%from, ?port, %error, "TLS handshake with another member failed; closing the connection");
+                tracing::warn!(
+                    %remote,
+                    ?port,
+                    %error,
+                    "TLS handshake with another member failed; closing the connection"
+                );
             }
             Err(_) => {
-                tracing::warn!(%from, ?port, "TLS handshake with another member timed out; closing the connection");
+                tracing::warn!(%remote, ?port, "TLS handshake with another member timed out; closing the connection");
             }
         }
     });

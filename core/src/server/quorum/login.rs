@@ -8,15 +8,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::security::PeerStream;
 use crate::security::kerberos::{AcceptStep, GssAcceptor, GssInitiator};
-use crate::security::sasl::{Challenge, KerberosConfig, Login, SaslService, Users};
+use crate::security::sasl::{DigestChallenge, DigestLogin, KerberosConfig, SaslService, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
-use crate::server::config::{QuorumAuth, QuorumAuthMechanism};
+use crate::server::config::{QuorumAuthConfig, QuorumAuthMechanism};
 use crate::wire::Secret;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 
-impl QuorumAuth {
+impl QuorumAuthConfig {
     /// Authenticates to the member at `host` on an outgoing connection. Returns any bytes read past the exchange.
     ///
     /// # Errors
@@ -53,7 +53,7 @@ impl QuorumAuth {
             Err(_) => false,
         };
         if !wants_to_log_in {
-            return if self.is_required { Err(io::Error::other(NOT_LOGGED_IN)) } else { Ok(()) };
+            return if self.is_required { Err(io::Error::other(LOGIN_REQUIRED)) } else { Ok(()) };
         }
         let verified = tokio::time::timeout(timeout, self.verify(stream, input, hosts)).await;
         match verified.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -64,7 +64,10 @@ impl QuorumAuth {
                 if self.is_required {
                     return Err(io::Error::other(format!("member authentication failed: {error}")));
                 }
-                tracing::warn!(%error, "member authentication failed; keeping the connection because quorum.auth.serverRequireSasl is off");
+                tracing::warn!(
+                    %error,
+                    "member authentication failed; keeping the connection because quorum.auth.serverRequireSasl is off"
+                );
             }
         }
         Ok(())
@@ -78,9 +81,10 @@ impl QuorumAuth {
     }
 }
 
-async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &Login) -> io::Result<()> {
+async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &DigestLogin) -> io::Result<()> {
     let refused = format!(
-        "the login of `{}` was refused: the QuorumServer section of the other member's JAAS file must have the same password for this user",
+        "the login of `{}` was refused: the QuorumServer section of the other member's JAAS file must have the \
+         same password for this user",
         login.user()
     );
     let challenge = exchange(stream, input, Secret::default(), QuorumAuthStatus::InProgress, &refused).await?;
@@ -93,17 +97,17 @@ async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &Lo
     Ok(())
 }
 
-async fn check_password(stream: &mut PeerStream, input: &mut BytesMut, users: &Users) -> io::Result<String> {
+async fn check_password(stream: &mut PeerStream, input: &mut BytesMut, users: &SaslUsers) -> io::Result<String> {
     // The first token is empty and is ignored.
     receive(stream, input).await?;
-    let challenge = Challenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
+    let challenge = DigestChallenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
     send(stream, QuorumAuthStatus::InProgress, Some(challenge.token())).await?;
     let answer = receive(stream, input).await?.token.unwrap_or_default();
     let refused =
         |refused| io::Error::other(format!("{refused}: see user_NAME in the section QuorumServer of the JAAS file"));
-    let proved = challenge.verify(&answer, users).map_err(refused)?;
-    send(stream, QuorumAuthStatus::Success, Some(proved.token)).await?;
-    Ok(proved.user)
+    let verified = challenge.verify(&answer, users).map_err(refused)?;
+    send(stream, QuorumAuthStatus::Success, Some(verified.token)).await?;
+    Ok(verified.user)
 }
 
 async fn send_ticket(
@@ -112,8 +116,8 @@ async fn send_ticket(
     settings: &KerberosConfig,
     host: &str,
 ) -> io::Result<()> {
-    let refused = "the Kerberos login was refused: check quorum.auth.kerberos.servicePrincipal, and that the other member has a server.N line with the \
-                   host of the QuorumLearner principal";
+    let refused = "the Kerberos login was refused: check quorum.auth.kerberos.servicePrincipal, and that the other \
+        member has a server.N line with the host of the QuorumLearner principal";
     let (mut initiator, mut token) =
         GssInitiator::begin(settings, SaslService::Members, host).await.map_err(io::Error::other)?;
     while !initiator.is_done() {
@@ -171,8 +175,8 @@ async fn exchange(
 /// waiting for this member to send first.
 const LOGIN_START_TIMEOUT: Duration = Duration::from_secs(1);
 
-const NOT_LOGGED_IN: &str = "a server connected without authenticating, but quorum.auth.serverRequireSasl is on: if it is a member, set \
-    quorum.auth.learnerRequireSasl=true on it first";
+const LOGIN_REQUIRED: &str = "a server connected without authenticating, but quorum.auth.serverRequireSasl is on: \
+    if it is a member, set quorum.auth.learnerRequireSasl=true on it first";
 
 /// Fails if `input` starts with an unexpected SASL login, which would otherwise be misreported as an oversized or
 /// unknown packet.
@@ -180,8 +184,8 @@ pub(super) fn reject_unexpected_login(input: &[u8]) -> io::Result<()> {
     if input.starts_with(&QUORUM_AUTH_MAGIC) { Err(io::Error::other(SASL_DISABLED)) } else { Ok(()) }
 }
 
-const SASL_DISABLED: &str = "another member tried to authenticate, but SASL is disabled here: set quorum.auth.enableSasl=true on all members before \
-    quorum.auth.learnerRequireSasl on any";
+const SASL_DISABLED: &str = "another member tried to authenticate, but SASL is disabled here: set \
+    quorum.auth.enableSasl=true on all members before quorum.auth.learnerRequireSasl on any";
 
 /// Returns true if the stream starts with a SASL login. Other data, or the end of the stream, is left for the next
 /// reader.

@@ -1,8 +1,8 @@
 //! The network transport between ensemble members: notifications on the election port, and packets and snapshots
 //! between leader and learners on the quorum port.
 //!
-//! It executes the network variants of [`zab::Output`] and reports events as [`zab::Input`]. It has no knowledge of
-//! roles or of the meaning of packets.
+//! The transport executes the network variants of [`zab::ZabOutput`] and reports events as [`zab::ZabInput`]. It makes
+//! no protocol decisions.
 //!
 //! ```text
 //!                     notify ┌───────────┐ newest only ┌────────────┐
@@ -10,24 +10,24 @@
 //!     ▲    │                 └───────────┘             └────────────┘
 //!     │    └─ send ─────────▶ queue of a link ────────▶ writer ┐
 //!     │                                                        ├⇄ quorum port of the leader, or of each learner
-//!     └────── InputBatch ◀───────────────────────────── reader ┘
+//!     └── PeerInputBatch ◀───────────────────────────── reader ┘
 //! ```
 //!
 //! All non-async methods return immediately and may be called from any thread. Memory use is bounded:
 //!
 //! - Only the newest notification per peer is queued.
 //! - Zab sends a learner more data only after the previous data was written ([`QuorumTransport::notify_when_flushed`]).
-//! - Reads pause when the event loop falls behind (see [`InputBatch`]), or when the leader sends faster than the local
-//!   disk can write ([`QuorumTransport::set_read_enabled`]).
+//! - Reads pause when the event loop falls behind (see [`PeerInputBatch`]), or when the leader sends faster than the
+//!   local disk can write ([`QuorumTransport::set_read_enabled`]).
 //! - Snapshots are streamed through small bounded pipes.
 //!
 //! A voting member listens on its quorum port from startup, whereas ZooKeeper listens only while leading. A learner
 //! that finishes the election before the leader therefore does not have to reconnect. If a learner connects to a member
-//! that is not the leader, [`zab::Peer`] closes the link, and the learner connects again after its next election.
+//! that is not the leader, [`zab::ZabPeer`] closes the link, and the learner connects again after its next election.
 //!
-//! [`zab::Output`]: crate::zab::Output
-//! [`zab::Input`]: crate::zab::Input
-//! [`zab::Peer`]: crate::zab::Peer
+//! [`zab::ZabOutput`]: crate::zab::ZabOutput
+//! [`zab::ZabInput`]: crate::zab::ZabInput
+//! [`zab::ZabPeer`]: crate::zab::ZabPeer
 
 mod addresses;
 mod dial;
@@ -50,23 +50,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use addresses::PeerAddresses;
-use election_port::ElectionPort;
+use election_port::ElectionPortHandle;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::ServerError;
-use crate::server::config::QuorumAuth;
+use crate::server::config::QuorumAuthConfig;
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{Notification, Packet};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{VoteNotification, ZabPacket};
 use crate::zab::{LinkId, ServerId};
 use links::QuorumLinks;
 use listen::PeerListeners;
 use security::PeerSecurity;
 
-pub(crate) use input::{InputBatch, InputSink};
+pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use settings::{MemberSettings, TransportSettings};
 pub(crate) use snapshots::{SnapshotSource, SnapshotStore};
 
@@ -83,7 +83,7 @@ struct TransportState {
     security: Arc<PeerSecurity>,
     /// Permits for incoming TLS handshakes.
     tls_handshakes: Arc<Semaphore>,
-    inputs: InputSink,
+    inputs: PeerInputSink,
     snapshots: Arc<dyn SnapshotStore>,
     runtime: Handle,
     tasks: TaskTracker,
@@ -100,7 +100,7 @@ impl TransportState {
 /// One member's connections to the rest of the ensemble. Dropping it closes them.
 pub(crate) struct QuorumTransport {
     shared: Arc<TransportState>,
-    elections: ElectionPort,
+    elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
     listeners: Arc<PeerListeners>,
 }
@@ -117,7 +117,7 @@ impl QuorumTransport {
     /// If called outside a tokio runtime.
     pub(crate) async fn start(
         settings: TransportSettings,
-        inputs: InputSink,
+        inputs: PeerInputSink,
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Result<Self, ServerError> {
         let tls = settings.tls.clone();
@@ -134,7 +134,7 @@ impl QuorumTransport {
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         });
-        let elections = ElectionPort::start(&shared);
+        let elections = ElectionPortHandle::start(&shared);
         let links = Arc::new(QuorumLinks::new(Arc::clone(&shared)));
         let listeners = Arc::new(PeerListeners::new(Arc::clone(&shared), elections.clone(), Arc::clone(&links)));
         // Construct the transport before binding, so that on failure its `Drop` closes any open ports.
@@ -143,27 +143,28 @@ impl QuorumTransport {
         Ok(quorum)
     }
 
-    /// Sends an election notification to a peer. Executes [`crate::zab::Output::Notify`].
-    pub(crate) fn notify(&self, to: ServerId, notification: &Notification) {
+    /// Sends an election notification to a peer. Executes [`crate::zab::ZabOutput::Notify`].
+    pub(crate) fn notify(&self, to: ServerId, notification: &VoteNotification) {
         self.elections.notify(to, notification);
     }
 
-    /// Connects to the leader's quorum port. Executes [`crate::zab::Output::Connect`].
+    /// Connects to the leader's quorum port. Executes [`crate::zab::ZabOutput::Connect`].
     ///
     /// Cancels any attempt still in progress; no result is reported for the cancelled attempt.
     pub(crate) fn connect(&self, leader: ServerId) {
         self.links.connect(leader);
     }
 
-    /// Queues a packet, to be written after the next [`QuorumTransport::wake`]. Executes [`crate::zab::Output::Send`].
+    /// Queues a packet, to be written after the next [`QuorumTransport::wake`]. Executes
+    /// [`crate::zab::ZabOutput::Send`].
     ///
     /// Sending on a closed link is not an error: the close is reported as an input.
-    pub(crate) fn send(&self, link: LinkId, packet: &Packet) {
+    pub(crate) fn send(&self, link: LinkId, packet: &ZabPacket) {
         self.links.send(link, packet);
     }
 
     /// Queues a SNAP packet with `zxid`, the snapshot written by `source`, and the signature. Executes
-    /// [`crate::zab::Output::SendSnapshot`].
+    /// [`crate::zab::ZabOutput::SendSnapshot`].
     ///
     /// Writing starts after the next [`QuorumTransport::wake`].
     pub(crate) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
@@ -177,18 +178,18 @@ impl QuorumTransport {
     }
 
     /// Requests an input once all data queued on `link` so far has been written. Executes
-    /// [`crate::zab::Output::Flush`].
+    /// [`crate::zab::ZabOutput::Flush`].
     pub(crate) fn notify_when_flushed(&self, link: LinkId) {
         self.links.notify_when_flushed(link);
     }
 
-    /// Pauses or resumes reading from `link`. Executes [`crate::zab::Output::SetReading`].
+    /// Pauses or resumes reading from `link`. Executes [`crate::zab::ZabOutput::SetReading`].
     pub(crate) fn set_read_enabled(&self, link: LinkId, on: bool) {
         self.links.set_read_enabled(link, on);
     }
 
     /// Closes a link after writing its queued data. Data still queued after 500 ms is dropped. Executes
-    /// [`crate::zab::Output::Disconnect`].
+    /// [`crate::zab::ZabOutput::Disconnect`].
     pub(crate) fn disconnect(&self, link: LinkId) {
         self.links.disconnect(link);
     }
@@ -197,18 +198,18 @@ impl QuorumTransport {
     ///
     /// If this member's addresses or role changed, the listeners are rebound, retrying once per second until they
     /// succeed.
-    pub(crate) fn set_members(&self, ensemble: &Ensemble) {
+    pub(crate) fn set_members(&self, ensemble: &EnsembleConfig) {
         if self.shared.addresses.set(ensemble) {
             let listeners = Arc::clone(&self.listeners);
             self.shared.spawn(async move {
-                // Cannot fail with unlimited attempts.
+                // `open` cannot fail, because 0 means unlimited attempts.
                 let _ = listeners.open(0).await;
             });
         }
         self.elections.members_changed();
     }
 
-    /// Waits at most `timeout` for all queued data to be handed to the sockets.
+    /// Waits at most `timeout` until the writers of all links have taken their queued data.
     ///
     /// Cancel safe.
     pub(crate) async fn flush(&self, timeout: Duration) {

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::snapshots::SnapshotSource;
 use crate::wire::jute::Encode;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 
 /// The next unit of work for a link's writer.
 pub(super) enum SendItem {
@@ -26,12 +26,12 @@ pub(super) enum SendItem {
 /// The send queue of one link.
 #[derive(Default)]
 pub(super) struct SendQueue {
-    state: Mutex<QueueState>,
+    state: Mutex<SendQueueState>,
     filled: Notify,
 }
 
 #[derive(Default)]
-struct QueueState {
+struct SendQueueState {
     items: VecDeque<SendItem>,
     /// Encoded ACKs and ping replies from a learner. Sent ahead of its forwarded client requests.
     urgent: BytesMut,
@@ -49,7 +49,7 @@ const MAX_SPARE_BYTES: usize = 256 * 1024;
 
 impl SendQueue {
     /// Queues a packet. Call [`SendQueue::wake`] to notify the writer.
-    pub(super) fn push(&self, packet: &Packet) {
+    pub(super) fn push(&self, packet: &ZabPacket) {
         let mut state = self.lock();
         if is_urgent(packet) {
             return packet.encode(&mut state.urgent);
@@ -121,14 +121,14 @@ impl SendQueue {
         Some(SendItem::Packets(std::mem::take(&mut state.urgent)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
+    fn lock(&self) -> MutexGuard<'_, SendQueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns true for ACKs and ping replies, the only packets from a learner that are subject to the leader's timeouts.
-fn is_urgent(packet: &Packet) -> bool {
-    matches!(packet, Packet::Ack { .. } | Packet::Ping { touches: Some(_), .. })
+fn is_urgent(packet: &ZabPacket) -> bool {
+    matches!(packet, ZabPacket::Ack { .. } | ZabPacket::Ping { touches: Some(_), .. })
 }
 
 #[cfg(test)]
@@ -146,8 +146,8 @@ mod tests {
         }
     }
 
-    fn commit(counter: u32) -> Packet {
-        Packet::Commit { zxid: Zxid::new(1, counter) }
+    fn commit(counter: u32) -> ZabPacket {
+        ZabPacket::Commit { zxid: Zxid::new(1, counter) }
     }
 
     #[tokio::test]
@@ -170,9 +170,9 @@ mod tests {
     /// Regression test: ACKs were queued behind all of a learner's forwarded requests.
     #[tokio::test]
     async fn ack_waits_for_at_most_one_write() {
-        let (queue, ack) = (SendQueue::default(), Packet::Ack { zxid: Zxid::new(1, 9) });
+        let (queue, ack) = (SendQueue::default(), ZabPacket::Ack { zxid: Zxid::new(1, 9) });
         for _ in 0..3 {
-            queue.push(&Packet::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
+            queue.push(&ZabPacket::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
         }
         assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES));
         queue.push(&ack);

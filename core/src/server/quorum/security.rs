@@ -18,25 +18,25 @@ use crate::security::tls::{
 };
 
 /// A plaintext or TLS connection between members.
-pub(super) type PeerStream = Either<TcpStream, Box<Encrypted>>;
-pub(super) type PeerReader = Either<OwnedReadHalf, ReadHalf<Box<Encrypted>>>;
-pub(super) type PeerWriter = Either<OwnedWriteHalf, WriteHalf<Box<Encrypted>>>;
+pub(super) type PeerStream = Either<TcpStream, Box<EncryptedStream>>;
+pub(super) type PeerReader = Either<OwnedReadHalf, ReadHalf<Box<EncryptedStream>>>;
+pub(super) type PeerWriter = Either<OwnedWriteHalf, WriteHalf<Box<EncryptedStream>>>;
 
 #[cfg(feature = "tls")]
-type Encrypted = TlsStream;
+type EncryptedStream = TlsStream;
 /// Placeholder for builds without TLS; never used for a connection.
 #[cfg(not(feature = "tls"))]
-type Encrypted = TcpStream;
+type EncryptedStream = TcpStream;
 
 /// First byte of a TLS handshake. No plaintext message between members starts with it.
 #[cfg(feature = "tls")]
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// Whether connections between members use TLS.
 pub(super) enum PeerSecurity {
     Plain,
     #[cfg(feature = "tls")]
-    PeerTls(Box<PeerTls>),
+    Tls(Box<PeerTls>),
 }
 
 #[cfg(feature = "tls")]
@@ -53,7 +53,7 @@ pub(super) struct PeerTls {
 }
 
 impl PeerSecurity {
-    /// Loads the certificates. Blocks.
+    /// Loads the certificates if the quorum and election ports accept TLS. Blocks on file I/O.
     ///
     /// # Errors
     /// [`ServerError::Tls`] if the certificates are unusable.
@@ -65,7 +65,7 @@ impl PeerSecurity {
         let failed = |error| ServerError::Tls { prefix: "ssl.quorum", error };
         // Hostnames are verified after the handshake, when the peer's IP address is known.
         let dialling = TlsConfig { verify_server_names: false, ..config.members.clone() };
-        Ok(PeerSecurity::PeerTls(Box::new(PeerTls {
+        Ok(PeerSecurity::Tls(Box::new(PeerTls {
             acceptor: ReloadingAcceptor::new(&config.members).map_err(failed)?,
             connector: ReloadingConnector::new(&dialling).map_err(failed)?,
             tls_outgoing: config.quorum,
@@ -75,8 +75,10 @@ impl PeerSecurity {
         })))
     }
 
+    /// Returns `Plain`, because TLS is not compiled in.
+    ///
     /// # Errors
-    /// [`ServerError::Tls`] if the configuration requires TLS, which this build lacks.
+    /// [`ServerError::Tls`] if the configuration enables TLS between members.
     #[cfg(not(feature = "tls"))]
     pub(super) fn new(config: &ServerTlsConfig) -> Result<Self, ServerError> {
         if config.accepts_quorum_tls() {
@@ -92,12 +94,17 @@ impl PeerSecurity {
 
     /// Performs the server side of the TLS handshake, if any. `hosts` are the members' hosts.
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
-    pub(super) async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+        remote: SocketAddr,
+        hosts: &[String],
+    ) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let PeerSecurity::PeerTls(tls) = self {
-            return tls.accept(stream, from, hosts).await.map_err(|error| describe_error(&error));
+        if let PeerSecurity::Tls(tls) = self {
+            return tls.accept(stream, remote, hosts).await.map_err(|error| describe_error(&error));
         }
-        let _ = (from, hosts);
+        let _ = (remote, hosts);
         Ok(Either::Left(stream))
     }
 
@@ -105,7 +112,7 @@ impl PeerSecurity {
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
     pub(super) async fn open(&self, stream: TcpStream, host: &str) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let PeerSecurity::PeerTls(tls) = self
+        if let PeerSecurity::Tls(tls) = self
             && tls.tls_outgoing
         {
             return tls.open(stream, host).await.map_err(|error| describe_error(&error));
@@ -117,20 +124,20 @@ impl PeerSecurity {
 
 #[cfg(feature = "tls")]
 impl PeerTls {
-    async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
+    async fn accept(&self, stream: TcpStream, remote: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
         let mut first = [0];
-        if self.accepts_plaintext && (stream.peek(&mut first).await? == 0 || first != [HANDSHAKE]) {
+        if self.accepts_plaintext && (stream.peek(&mut first).await? == 0 || first != [TLS_HANDSHAKE_BYTE]) {
             return Ok(Either::Left(stream));
         }
         let stream = self.acceptor.accept(stream).await?;
         if self.verify_client_names
             && let Some(certificate) = peer_certificate(&stream)
-            && !certificate_matches_peer(certificate, from.ip(), hosts).await
+            && !certificate_matches_peer(certificate, remote.ip(), hosts).await
         {
             return Err(io::Error::other(format!(
-                "the connecting peer's certificate matches neither its address {} nor any member's host: reissue it, or set \
-                 ssl.quorum.clientHostnameVerification=false",
-                from.ip()
+                "the connecting peer's certificate matches neither its address {} nor any member's host: reissue \
+                 it, or set ssl.quorum.clientHostnameVerification=false",
+                remote.ip()
             )));
         }
         Ok(Either::Right(Box::new(stream)))
@@ -145,7 +152,8 @@ impl PeerTls {
             && !certificate_matches_peer(certificate, address, &hosts).await
         {
             return Err(io::Error::other(format!(
-                "the certificate of {host} does not match that host name: reissue it, or set ssl.quorum.hostnameVerification=false"
+                "the certificate of {host} does not match that host name: reissue it, or set \
+                 ssl.quorum.hostnameVerification=false"
             )));
         }
         Ok(Either::Right(Box::new(stream)))
@@ -163,7 +171,8 @@ pub(super) fn describe_error(error: &io::Error) -> io::Error {
 
 /// Fails if `input`, read from a plaintext connection, is the start of a TLS handshake.
 pub(super) fn reject_unexpected_tls(input: &[u8]) -> io::Result<()> {
-    let message = "the other member uses TLS, but this one does not: set portUnification=true on all members, and then sslQuorum=true";
+    let message = "the other member uses TLS, but this one does not: set portUnification=true on all members, and \
+        then sslQuorum=true";
     if frame::is_tls(input) { Err(io::Error::other(message)) } else { Ok(()) }
 }
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::QuorumAuth;
+use super::QuorumAuthConfig;
 use crate::server::ServerConfig;
 use crate::server::config::ServerTlsConfig;
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::{self, ServerId};
 
 /// Bytes of recent transactions kept in memory to sync learners that are slightly behind.
@@ -18,7 +18,7 @@ pub(crate) struct TransportSettings {
     /// This member's id, from `myid`.
     pub(crate) server_id: ServerId,
     /// All members, including this one.
-    pub(crate) ensemble: Ensemble,
+    pub(crate) ensemble: EnsembleConfig,
     /// `quorumListenOnAllIPs`: listen on the wildcard address instead of the addresses in `server.N`.
     pub(crate) listen_on_all: bool,
     /// `multiAddress.enabled`: advertise all of this member's addresses, in the greeting format of ZooKeeper 3.6.
@@ -27,14 +27,16 @@ pub(crate) struct TransportSettings {
     pub(crate) bind_attempts: u32,
     /// `cnxTimeout`: timeout for connecting to an election port.
     pub(crate) connect_timeout: Duration,
-    /// `syncLimit` as a duration: timeout for the greeting on an incoming election connection.
+    /// `syncLimit` as a duration: timeout for an incoming TLS handshake, and for the greeting and the SASL login on an
+    /// election connection.
     pub(crate) greeting_timeout: Duration,
-    /// `initLimit` as a duration: timeout for the first packet on a link.
+    /// `initLimit` as a duration: timeout for the first packet on a link, and for an incoming SASL login on the quorum
+    /// port.
     pub(crate) init_timeout: Duration,
     /// `connectToLearnerMasterLimit` as a duration: timeout for connecting to the leader.
     pub(crate) leader_timeout: Duration,
     /// `quorum.auth.*`: authentication between members. `None` if disabled.
-    pub(crate) logins: Option<Arc<QuorumAuth>>,
+    pub(crate) auth: Option<Arc<QuorumAuthConfig>>,
     /// Maximum packet size on the quorum port, in bytes.
     pub(crate) max_packet_bytes: usize,
     /// `sslQuorum`, `portUnification`, `ssl.quorum.*`: TLS mode and certificates.
@@ -44,8 +46,8 @@ pub(crate) struct TransportSettings {
 /// The settings needed to run a server as a member of an ensemble.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberSettings {
-    /// The configuration for [`zab::Peer::new`].
-    pub(crate) zab: zab::Config,
+    /// The configuration for [`zab::ZabPeer::new`].
+    pub(crate) zab: zab::ZabConfig,
     /// The settings for [`super::QuorumTransport::start`].
     pub(crate) transport: TransportSettings,
 }
@@ -57,7 +59,7 @@ impl MemberSettings {
         let (init, sync) = (config.init_limit_ticks?, config.sync_limit_ticks?);
         let ticks = |ticks: u32| Duration::from_millis(u64::from(ticks) * u64::from(config.tick_time_ms));
         let quorum = &config.quorum;
-        let zab = zab::Config {
+        let zab = zab::ZabConfig {
             tick_ms: config.tick_time_ms.into(),
             init_limit: init.into(),
             sync_limit: sync.into(),
@@ -69,7 +71,7 @@ impl MemberSettings {
             force_snapshot_sync: quorum.force_snapshot_sync,
             max_snapshot_syncs: quorum.max_concurrent_snap_syncs as usize,
             max_diff_syncs: quorum.max_concurrent_diff_syncs as usize,
-            ..zab::Config::new(server_id, ensemble.clone())
+            ..zab::ZabConfig::new(server_id, ensemble.clone())
         };
         let transport = TransportSettings {
             server_id,
@@ -81,7 +83,7 @@ impl MemberSettings {
             greeting_timeout: ticks(sync),
             init_timeout: ticks(init),
             leader_timeout: ticks(quorum.leader_connect_limit_ticks.unwrap_or(init)),
-            logins: quorum.logins.clone().map(Arc::new),
+            auth: quorum.auth.clone().map(Arc::new),
             max_packet_bytes: config.max_entry_bytes(),
             tls: config.tls.clone(),
         };

@@ -24,8 +24,8 @@ pub(crate) trait SnapshotStore: Send + Sync + 'static {
     /// Must not read past the end of the snapshot, because the signature and further packets follow. `image` is
     /// buffered, so small reads are cheap. If the leader disconnects, `image` ends early, like a truncated file.
     ///
-    /// The stored snapshot is valid only after [`Input::SnapshotReceived`](crate::zab::Input::SnapshotReceived) for the
-    /// link, and can be discarded after [`Input::LinkClosed`](crate::zab::Input::LinkClosed).
+    /// The stored snapshot is valid only after [`ZabInput::SnapshotReceived`](crate::zab::ZabInput::SnapshotReceived)
+    /// for the link, and can be discarded after [`ZabInput::LinkClosed`](crate::zab::ZabInput::LinkClosed).
     ///
     /// # Errors
     /// The data is not a valid snapshot, or there is no space for it. The link is then closed.

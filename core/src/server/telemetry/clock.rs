@@ -6,13 +6,13 @@ use crate::replica::Timestamp;
 
 /// A monotonic clock that counts from server start, paired with the wall clock.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Clock {
+pub(crate) struct UptimeClock {
     started: Instant,
 }
 
-impl Clock {
+impl UptimeClock {
     pub(crate) fn start() -> Self {
-        Clock { started: Instant::now() }
+        UptimeClock { started: Instant::now() }
     }
 
     /// Returns the milliseconds since the server started.

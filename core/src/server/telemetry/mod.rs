@@ -1,4 +1,4 @@
-//! Metrics, the audit log and the clock, which every other part of the server uses.
+//! The server's metrics, audit log and clock.
 
 pub(crate) mod audit;
 pub(crate) mod clock;

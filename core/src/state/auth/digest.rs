@@ -28,10 +28,10 @@ pub enum DigestAlgorithm {
 /// The error for an unsupported digest algorithm name. Its message lists the supported names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("SHA1, SHA-224, SHA-256, SHA-384 or SHA-512")]
-pub struct UnknownAlgorithm;
+pub struct UnknownDigestAlgorithm;
 
 impl FromStr for DigestAlgorithm {
-    type Err = UnknownAlgorithm;
+    type Err = UnknownDigestAlgorithm;
 
     /// Parses Java's name for the algorithm, ignoring case.
     fn from_str(name: &str) -> Result<Self, Self::Err> {
@@ -41,7 +41,7 @@ impl FromStr for DigestAlgorithm {
             "SHA-256" => Self::Sha256,
             "SHA-384" => Self::Sha384,
             "SHA-512" => Self::Sha512,
-            _ => return Err(UnknownAlgorithm),
+            _ => return Err(UnknownDigestAlgorithm),
         })
     }
 }

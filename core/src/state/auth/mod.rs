@@ -4,7 +4,7 @@ mod digest;
 mod ip;
 mod x509;
 
-pub use digest::{DigestAlgorithm, UnknownAlgorithm};
+pub use digest::{DigestAlgorithm, UnknownDigestAlgorithm};
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -62,7 +62,7 @@ impl Default for AuthConfig {
 }
 
 impl AuthConfig {
-    /// Returns whether `scheme` is enabled for credentials and ACLs.
+    /// Returns whether `scheme` is one of `digest`, `ip`, `sasl` and `x509`, and is enabled.
     pub fn has_scheme(&self, scheme: &str) -> bool {
         match scheme {
             "digest" => self.digest.is_some(),
@@ -93,7 +93,8 @@ impl AuthConfig {
     }
 }
 
-/// Returns whether `acl` grants a client with `ids` at least one of the permissions in `needed`.
+/// Returns whether `acl` grants a client with `ids` at least one of the permissions in `needed`. Always true for the
+/// superuser, for an empty ACL, and if `skipACL` is set.
 pub fn permits(config: &AuthConfig, acl: &[Acl], ids: &[Id], needed: Perms) -> bool {
     if config.skip_acl || acl.is_empty() || ids.iter().any(|id| id.scheme == "super") {
         return true;
@@ -111,10 +112,10 @@ pub fn permits(config: &AuthConfig, acl: &[Acl], ids: &[Id], needed: Perms) -> b
 /// few `auth` entries expand to a very long ACL if the caller has many identities.
 pub fn normalise(config: &AuthConfig, acl: &[Acl], ids: &[Id], max_bytes: usize) -> Result<Vec<Acl>, InvalidAcl> {
     let mut builder = AclBuilder { seen: HashSet::new(), list: Vec::new(), bytes_left: max_bytes };
-    let mut replaced = HashSet::new();
+    let mut expanded_perms = HashSet::new();
     for entry in acl {
         if entry.id.scheme == "auth" {
-            if !replaced.insert(entry.perms) {
+            if !expanded_perms.insert(entry.perms) {
                 continue;
             }
             let mut authenticated = ids.iter().filter(|id| config.is_authenticated(id)).peekable();
@@ -151,8 +152,8 @@ impl<'a> AclBuilder<'a> {
     }
 }
 
-/// Returns the identities that `credentials` prove, or `None` if authentication fails. Null credentials (`None`) are
-/// not the same as empty credentials.
+/// Returns the identities that `credentials` prove under the `digest` or `ip` scheme, or `None` if authentication fails
+/// or the scheme is another one. Null credentials (`None`) are not the same as empty credentials.
 pub fn authenticate(config: &AuthConfig, scheme: &str, credentials: Option<&[u8]>, remote: &str) -> Option<Vec<Id>> {
     match scheme {
         "digest" => {
@@ -256,7 +257,7 @@ mod tests {
     /// turn.
     #[test]
     fn digest_id_uses_the_configured_algorithm() {
-        let proved = |name: &str| {
+        let authenticate_with = |name: &str| {
             let config = AuthConfig { digest: Some(name.parse().unwrap()), ..AuthConfig::default() };
             authenticate(&config, "digest", Some(b"user:pass"), "").unwrap()
         };
@@ -270,9 +271,9 @@ mod tests {
                 "user:byB8hNs+LzOYofjeMGiIfR/jKrcms8i5ls17owJgMPc/97CxZ1nTVHmKawnszYHC8bu9VMh6GIu6lFZ1BXBL3Q==",
             ),
         ] {
-            assert_eq!(proved(name), [Id::new("digest", expected)]);
+            assert_eq!(authenticate_with(name), [Id::new("digest", expected)]);
         }
-        assert_eq!("MD5".parse::<DigestAlgorithm>(), Err(UnknownAlgorithm));
+        assert_eq!("MD5".parse::<DigestAlgorithm>(), Err(UnknownDigestAlgorithm));
     }
 
     #[test]
@@ -290,8 +291,14 @@ mod tests {
         let on = AuthConfig { sasl: true, any_sasl_user: Some("anybody".into()), ..AuthConfig::default() };
         let bob = Id::new("sasl", "bob");
         let list = |id: &str| [Acl::new(Perms::ALL, "sasl", id)];
-        let may = |config: &AuthConfig, id: &str| permits(config, &list(id), std::slice::from_ref(&bob), Perms::READ);
-        assert!(may(&on, "bob") && !may(&on, "ann") && may(&on, "anybody") && !may(&AuthConfig::default(), "bob"));
+        let can_read =
+            |config: &AuthConfig, id: &str| permits(config, &list(id), std::slice::from_ref(&bob), Perms::READ);
+        assert!(
+            can_read(&on, "bob")
+                && !can_read(&on, "ann")
+                && can_read(&on, "anybody")
+                && !can_read(&AuthConfig::default(), "bob")
+        );
         // A SASL user named `super` has no special permissions.
         assert!(!permits(&on, &list("bob"), &[Id::new("sasl", "super")], Perms::READ));
         let ids = [Id::new("ip", "127.0.0.1"), bob.clone()];

@@ -2,7 +2,7 @@
 
 use subtle::ConstantTimeEq;
 
-use crate::wire::{Ttl, proto::PASSWORD_LENGTH};
+use crate::wire::{EphemeralOwnerCodec, proto::PASSWORD_LENGTH};
 
 /// A generator of session ids. An id holds the server id in its top byte, then the server's start time, then a counter.
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ impl SessionIdGenerator {
         let time = ((wall_ms << 24) as u64) >> 8;
         let base = (time & 0x00ff_ffff_ffff_ffff) as i64 | (i64::from(server_id) << 56);
         // Skip the `ephemeralOwner` value that is reserved for container znodes.
-        let next = if base == Ttl::CONTAINER_OWNER { base + 1 } else { base };
+        let next = if base == EphemeralOwnerCodec::CONTAINER_OWNER { base + 1 } else { base };
         SessionIdGenerator { next }
     }
 

@@ -6,4 +6,4 @@ mod tracker;
 
 pub(crate) use id_map::IdMap;
 pub use identity::{SessionIdGenerator, password, password_matches};
-pub use tracker::{SessionTracker, TouchError};
+pub use tracker::{SessionTouchError, SessionTracker};

@@ -7,7 +7,7 @@ use super::id_map::IdMap;
 
 /// The reason why a session cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TouchError {
+pub enum SessionTouchError {
     /// The session never existed or has ended.
     #[error("the session is unknown")]
     Unknown,
@@ -17,7 +17,7 @@ pub enum TouchError {
 }
 
 #[derive(Debug, Clone)]
-struct Session {
+struct TrackedSession {
     timeout_ms: u64,
     bucket_ms: u64,
     /// The session's index in its bucket, or `None` if the session is closing.
@@ -28,7 +28,7 @@ struct Session {
 #[derive(Debug)]
 pub struct SessionTracker {
     tick_ms: u64,
-    sessions: IdMap<i64, Session>,
+    sessions: IdMap<i64, TrackedSession>,
     /// Session ids by expiry time. The number of buckets is bounded by the longest timeout in ticks, not by the number
     /// of sessions.
     buckets: BTreeMap<u64, Vec<i64>>,
@@ -45,16 +45,16 @@ impl SessionTracker {
         self.remove(id);
         let bucket_ms = bucket(self.tick_ms, now_ms, timeout_ms);
         let index = Some(add_to_bucket(&mut self.buckets, bucket_ms, id));
-        self.sessions.insert(id, Session { timeout_ms, bucket_ms, index });
+        self.sessions.insert(id, TrackedSession { timeout_ms, bucket_ms, index });
     }
 
     /// Records activity on a session at `at_ms`. A touch older than the latest one has no effect.
     ///
     /// # Errors
-    /// [`TouchError`] if the session is unknown or closing.
-    pub fn touch(&mut self, id: i64, at_ms: u64) -> Result<(), TouchError> {
-        let session = self.sessions.get_mut(id).ok_or(TouchError::Unknown)?;
-        let index = session.index.ok_or(TouchError::Closing)?;
+    /// [`SessionTouchError`] if the session is unknown or closing.
+    pub fn touch(&mut self, id: i64, at_ms: u64) -> Result<(), SessionTouchError> {
+        let session = self.sessions.get_mut(id).ok_or(SessionTouchError::Unknown)?;
+        let index = session.index.ok_or(SessionTouchError::Closing)?;
         // Move the session only if it belongs in a later bucket. This test saves most touches a division.
         if at_ms + session.timeout_ms >= session.bucket_ms {
             let bucket_ms = bucket(self.tick_ms, at_ms, session.timeout_ms);
@@ -69,8 +69,8 @@ impl SessionTracker {
     /// [`SessionTracker::touch`].
     ///
     /// # Errors
-    /// [`TouchError`] if the session is unknown or closing.
-    pub fn touch_with_timeout(&mut self, id: i64, timeout_ms: u64, at_ms: u64) -> Result<(), TouchError> {
+    /// [`SessionTouchError`] if the session is unknown or closing.
+    pub fn touch_with_timeout(&mut self, id: i64, timeout_ms: u64, at_ms: u64) -> Result<(), SessionTouchError> {
         self.check(id)?;
         if let Some(session) = self.sessions.get_mut(id) {
             session.timeout_ms = timeout_ms;
@@ -81,9 +81,9 @@ impl SessionTracker {
     /// Checks that the session is alive.
     ///
     /// # Errors
-    /// [`TouchError`] if the session is unknown or closing.
-    pub fn check(&self, id: i64) -> Result<(), TouchError> {
-        self.sessions.get(id).ok_or(TouchError::Unknown)?.index.map(drop).ok_or(TouchError::Closing)
+    /// [`SessionTouchError`] if the session is unknown or closing.
+    pub fn check(&self, id: i64) -> Result<(), SessionTouchError> {
+        self.sessions.get(id).ok_or(SessionTouchError::Unknown)?.index.map(drop).ok_or(SessionTouchError::Closing)
     }
 
     /// Marks a session as closing. It can no longer be used and will not be reported as expired.
@@ -191,7 +191,7 @@ mod tests {
         assert!(tracker.take_expired(5999).is_empty());
         assert_eq!(tracker.take_expired(6000), [1]);
         assert!(tracker.take_expired(6000).is_empty(), "an expired session should be returned only once");
-        assert_eq!(tracker.touch(1, 6000), Err(TouchError::Closing));
+        assert_eq!(tracker.touch(1, 6000), Err(SessionTouchError::Closing));
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(tracker.touch(1, 3000), Ok(()));
         assert_eq!(tracker.touch(1, 100), Ok(()));
         assert_eq!(tracker.next_due_ms(), Some(8000));
-        assert_eq!(tracker.touch(2, 0), Err(TouchError::Unknown));
+        assert_eq!(tracker.touch(2, 0), Err(SessionTouchError::Unknown));
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
         tracker.open(1, 1000, 0);
         tracker.set_closing(1);
         assert!(tracker.take_expired(u64::MAX).is_empty());
-        assert_eq!(tracker.check(1), Err(TouchError::Closing));
+        assert_eq!(tracker.check(1), Err(SessionTouchError::Closing));
         tracker.remove(1);
         assert!(tracker.is_empty());
     }

@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use super::body::NodeBody;
 use super::body_allocator::BodyAllocator;
 use super::digest;
-use super::node::Node;
+use super::node::StoredNode;
 
 /// The slot of the root, which is inserted first and never removed.
 pub(super) const ROOT: u32 = 0;
@@ -29,10 +29,10 @@ const SHARD_BITS: u32 = 8;
 /// The nodes of a tree, addressable by slot and by path.
 #[derive(Debug)]
 pub(super) struct NodeArena {
-    chunks: Vec<Vec<Option<Node>>>,
+    chunks: Vec<Vec<Option<StoredNode>>>,
     free: Vec<u32>,
     bodies: BodyAllocator,
-    index: Vec<HashTable<IndexEntry>>,
+    index: Vec<HashTable<PathIndexEntry>>,
     len: usize,
     hasher: FixedState,
 }
@@ -40,7 +40,7 @@ pub(super) struct NodeArena {
 /// An entry in the path index. Storing the hash lets the index grow without reading nodes, and means that a lookup
 /// rarely compares more than one path.
 #[derive(Debug, Clone, Copy)]
-struct IndexEntry {
+struct PathIndexEntry {
     hash: u32,
     slot: u32,
 }
@@ -74,16 +74,16 @@ impl NodeArena {
             .map(|entry| entry.slot)
     }
 
-    pub(super) fn get(&self, slot: u32) -> Option<&Node> {
+    pub(super) fn get(&self, slot: u32) -> Option<&StoredNode> {
         self.chunks.get((slot >> CHUNK_BITS) as usize)?.get(slot as usize & (CHUNK - 1))?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut Node> {
+    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut StoredNode> {
         self.chunks.get_mut((slot >> CHUNK_BITS) as usize)?.get_mut(slot as usize & (CHUNK - 1))?.as_mut()
     }
 
     /// Stores a node and its data, and returns its slot. `path` must not be in the index yet.
-    pub(super) fn insert(&mut self, path: &str, data: Option<&[u8]>, mut node: Node) -> u32 {
+    pub(super) fn insert(&mut self, path: &str, data: Option<&[u8]>, mut node: StoredNode) -> u32 {
         let body = NodeBody { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
         let cell_id = self.bodies.allocate(body.encoded_len());
         body.write(self.bodies.get_mut(cell_id));
@@ -92,13 +92,13 @@ impl NodeArena {
         let slot = self.free.pop().unwrap_or_else(|| self.grow());
         self.chunks[(slot >> CHUNK_BITS) as usize][slot as usize & (CHUNK - 1)] = Some(node);
         self.index[shard_index(hash)]
-            .insert_unique(spread(hash), IndexEntry { hash, slot }, |entry| spread(entry.hash));
+            .insert_unique(spread(hash), PathIndexEntry { hash, slot }, |entry| spread(entry.hash));
         self.len += 1;
         slot
     }
 
     /// Removes the node in `slot` and frees the slot for reuse. `path` must be the node's path.
-    pub(super) fn remove(&mut self, slot: u32, path: &str) -> Option<Node> {
+    pub(super) fn remove(&mut self, slot: u32, path: &str) -> Option<StoredNode> {
         let cell = self.chunks.get_mut((slot >> CHUNK_BITS) as usize)?.get_mut(slot as usize & (CHUNK - 1))?;
         let node = cell.take()?;
         let hash = self.hash(path);
@@ -113,7 +113,7 @@ impl NodeArena {
 
     /// Replaces the data of the node in `slot`. `path` must be the node's path.
     pub(super) fn set_data(&mut self, slot: u32, path: &str, data: Option<&[u8]>) {
-        let Some(mut cell_id) = self.get(slot).map(Node::body) else { return };
+        let Some(mut cell_id) = self.get(slot).map(StoredNode::body) else { return };
         let body = NodeBody { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
         // In the common case the new data has a similar length, and the cell is reused.
         if !self.bodies.fits(cell_id, body.encoded_len()) {
@@ -127,16 +127,16 @@ impl NodeArena {
     }
 
     /// Returns the last component of a node's path, which is empty for the root.
-    pub(super) fn name(&self, node: &Node) -> &str {
+    pub(super) fn name(&self, node: &StoredNode) -> &str {
         std::str::from_utf8(self.body(node).name).unwrap_or_default()
     }
 
-    pub(super) fn data(&self, node: &Node) -> Option<&[u8]> {
+    pub(super) fn data(&self, node: &StoredNode) -> Option<&[u8]> {
         self.body(node).data.get(..node.data_length()?)
     }
 
     /// Builds a node's full path, which is empty for the root.
-    pub(super) fn path(&self, node: &Node) -> String {
+    pub(super) fn path(&self, node: &StoredNode) -> String {
         let up =
             || std::iter::successors(Some(node), |node| self.get(node.parent)).filter(|node| node.parent != NO_SLOT);
         let mut path = vec![b'/'; up().map(|node| self.body(node).name.len() + 1).sum()];
@@ -149,16 +149,16 @@ impl NodeArena {
     }
 
     /// Returns the node's contribution to the tree's digest.
-    pub(super) fn digest(&self, node: &Node) -> u64 {
+    pub(super) fn digest(&self, node: &StoredNode) -> u64 {
         if node.is_system { 0 } else { digest::of_stat(self.body(node).crc, &node.stat()) }
     }
 
     /// Returns the CRC-32 of the node's path and data.
-    pub(super) fn body_crc(&self, node: &Node) -> u32 {
+    pub(super) fn body_crc(&self, node: &StoredNode) -> u32 {
         self.body(node).crc
     }
 
-    fn body(&self, node: &Node) -> NodeBody<'_> {
+    fn body(&self, node: &StoredNode) -> NodeBody<'_> {
         NodeBody::read(self.bodies.get(node.body()))
     }
 
@@ -176,7 +176,7 @@ impl NodeArena {
     }
 
     /// Returns whether `entry` is the node at `path`, comparing names from the node up to the root.
-    fn matches_path(&self, entry: IndexEntry, hash: u32, path: &str) -> bool {
+    fn matches_path(&self, entry: PathIndexEntry, hash: u32, path: &str) -> bool {
         let (mut slot, mut left) = (entry.slot, path.as_bytes());
         if entry.hash != hash {
             return false;

@@ -15,7 +15,7 @@ const NO_CELL: u16 = u16::MAX;
 
 /// The location of a body: a page, and a cell within that page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct CellId {
+pub(super) struct BodyCellId {
     pub(super) page: u32,
     pub(super) cell: u8,
 }
@@ -23,7 +23,7 @@ pub(super) struct CellId {
 /// The allocator that holds all bodies of a tree.
 #[derive(Debug, Default)]
 pub(super) struct BodyAllocator {
-    pages: Vec<Page>,
+    pages: Vec<CellPage>,
     /// For each size class, the pages that have a free cell. The last one is used first.
     open_pages: Vec<Vec<u32>>,
     /// Indexes of freed single-body pages, available for reuse.
@@ -32,8 +32,9 @@ pub(super) struct BodyAllocator {
 
 /// A page of equal-sized cells.
 #[derive(Debug)]
-struct Page {
-    /// The cells' memory. It is released when the page becomes empty, unless the page is the next to be used.
+struct CellPage {
+    /// The cells' memory. It is released when the page becomes empty, unless this page will serve the next allocation
+    /// of its size class.
     bytes: Box<[u8]>,
     /// The size of each cell, in bytes.
     length: usize,
@@ -48,17 +49,17 @@ struct Page {
 
 impl BodyAllocator {
     /// Allocates a cell of at least `bytes` bytes. Its initial contents are unspecified.
-    pub(super) fn allocate(&mut self, bytes: usize) -> CellId {
+    pub(super) fn allocate(&mut self, bytes: usize) -> BodyCellId {
         let length = cell_size(bytes);
         if length > MAX_SHARED_BYTES {
-            return CellId { page: self.allocate_large(length), cell: 0 };
+            return BodyCellId { page: self.allocate_large(length), cell: 0 };
         }
         let class = size_class(length);
         if self.open_pages.len() <= class {
             self.open_pages.resize_with(class + 1, Vec::new);
         }
         let index = self.open_pages[class].last().copied().unwrap_or_else(|| {
-            self.pages.push(Page::new(length));
+            self.pages.push(CellPage::new(length));
             let index = (self.pages.len() - 1) as u32;
             self.open_pages[class].push(index);
             index
@@ -69,11 +70,11 @@ impl BodyAllocator {
             page.has_free_cell = false;
             self.open_pages[class].pop();
         }
-        CellId { page: index, cell }
+        BodyCellId { page: index, cell }
     }
 
     /// Frees a cell.
-    pub(super) fn free(&mut self, cell_id: CellId) {
+    pub(super) fn free(&mut self, cell_id: BodyCellId) {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return };
         if page.length > MAX_SHARED_BYTES {
             page.bytes = Box::default();
@@ -95,20 +96,21 @@ impl BodyAllocator {
         }
     }
 
-    /// Returns whether a body of `bytes` bytes needs exactly the size of this cell.
-    pub(super) fn fits(&self, cell_id: CellId, bytes: usize) -> bool {
+    /// Returns whether a body of `bytes` bytes would get a cell of the same size as `cell_id`, so that the cell can be
+    /// reused.
+    pub(super) fn fits(&self, cell_id: BodyCellId, bytes: usize) -> bool {
         self.pages.get(cell_id.page as usize).is_some_and(|page| page.length == cell_size(bytes))
     }
 
     /// Returns the contents of a cell, which may be longer than the size requested.
-    pub(super) fn get(&self, cell_id: CellId) -> &[u8] {
+    pub(super) fn get(&self, cell_id: BodyCellId) -> &[u8] {
         let Some(page) = self.pages.get(cell_id.page as usize) else { return &[] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get(start..start + page.length).unwrap_or_default()
     }
 
     /// Returns the contents of a cell for writing. See [`BodyAllocator::get`].
-    pub(super) fn get_mut(&mut self, cell_id: CellId) -> &mut [u8] {
+    pub(super) fn get_mut(&mut self, cell_id: BodyCellId) -> &mut [u8] {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return &mut [] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get_mut(start..start + page.length).unwrap_or_default()
@@ -116,7 +118,7 @@ impl BodyAllocator {
 
     /// Allocates a page for a single large body.
     fn allocate_large(&mut self, length: usize) -> u32 {
-        let page = Page { bytes: vec![0; length].into(), used: 1, ..Page::new(length) };
+        let page = CellPage { bytes: vec![0; length].into(), used: 1, ..CellPage::new(length) };
         if let Some(index) = self.vacant.pop() {
             self.pages[index as usize] = page;
             return index;
@@ -126,9 +128,9 @@ impl BodyAllocator {
     }
 }
 
-impl Page {
+impl CellPage {
     fn new(length: usize) -> Self {
-        Page { bytes: Box::default(), length, used: 0, first_unused: 0, free_head: NO_CELL, has_free_cell: true }
+        CellPage { bytes: Box::default(), length, used: 0, first_unused: 0, free_head: NO_CELL, has_free_cell: true }
     }
 
     fn allocate(&mut self) -> u8 {
@@ -155,7 +157,7 @@ impl Page {
     }
 
     fn clear(&mut self) {
-        *self = Page::new(self.length);
+        *self = CellPage::new(self.length);
     }
 }
 
@@ -183,7 +185,7 @@ mod tests {
     use super::*;
 
     /// Returns the total memory held by all pages, in bytes.
-    fn held(bodies: &BodyAllocator) -> usize {
+    fn allocated_bytes(bodies: &BodyAllocator) -> usize {
         bodies.pages.iter().map(|page| page.bytes.len()).sum()
     }
 
@@ -226,6 +228,6 @@ mod tests {
         }
         let kept_for_each =
             bodies.open_pages.iter().filter_map(|pages| pages.last()).map(|page| &bodies.pages[*page as usize]);
-        assert!(held(&bodies) <= kept_for_each.map(|page| page.length * CELLS_PER_PAGE).sum());
+        assert!(allocated_bytes(&bodies) <= kept_for_each.map(|page| page.length * CELLS_PER_PAGE).sum());
     }
 }

@@ -7,10 +7,10 @@ use crate::wire::{Acl, ErrorCode, Stat};
 /// A change to one znode. Each ACL is captured at the time of the change, and determines which watchers may receive the
 /// event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum TreeChange {
     /// A znode was created, which also changes its parent's children.
     Created {
-        /// The full path.
+        /// The full path of the new znode.
         path: Arc<str>,
         /// The new znode's ACL.
         acl: Arc<[Acl]>,
@@ -19,7 +19,7 @@ pub enum Change {
     },
     /// A znode was deleted, which also changes its parent's children.
     Deleted {
-        /// The full path.
+        /// The full path of the deleted znode.
         path: Arc<str>,
         /// The znode's ACL before the deletion.
         acl: Arc<[Acl]>,
@@ -28,26 +28,26 @@ pub enum Change {
     },
     /// A znode's data was set.
     DataChanged {
-        /// The full path.
+        /// The full path of the znode whose data was set.
         path: Arc<str>,
         /// The znode's ACL.
         acl: Arc<[Acl]>,
     },
     /// A znode's ACL was set. This triggers no watch.
     AclChanged {
-        /// The full path.
+        /// The full path of the znode whose ACL was set.
         path: Arc<str>,
     },
 }
 
-impl Change {
+impl TreeChange {
     /// Returns the path of the changed znode, which is `/` for the root.
     pub fn path(&self) -> &Arc<str> {
         match self {
-            Change::Created { path, .. }
-            | Change::Deleted { path, .. }
-            | Change::DataChanged { path, .. }
-            | Change::AclChanged { path } => path,
+            TreeChange::Created { path, .. }
+            | TreeChange::Deleted { path, .. }
+            | TreeChange::DataChanged { path, .. }
+            | TreeChange::AclChanged { path } => path,
         }
     }
 }
@@ -55,10 +55,10 @@ impl Change {
 /// The result of applying a transaction.
 ///
 /// A transaction that no longer matches the tree, as happens during replay over a fuzzy snapshot, yields
-/// [`Outcome::Failed`]. A failed create can still update the parent's stat and the existing znode's ACL, and a failed
-/// delete the parent's `pzxid`.
+/// [`TxnOutcome::Failed`]. A failed create can still update the parent's stat and the existing znode's ACL, and a
+/// failed delete the parent's `pzxid`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TxnOutcome {
     /// A znode was created.
     Created {
         /// The znode's path, including any sequence number.
@@ -68,22 +68,22 @@ pub enum Outcome {
     },
     /// A znode was deleted.
     Deleted,
-    /// Data was set.
+    /// A znode's data was set.
     DataSet {
         /// The znode's updated `Stat`.
         stat: Stat,
     },
-    /// An ACL was set.
+    /// A znode's ACL was set.
     AclSet {
         /// The znode's updated `Stat`.
         stat: Stat,
     },
     /// A version check, which already passed during validation.
     Checked,
-    /// A multi. If it failed, every operation's outcome is [`Outcome::Failed`].
+    /// A multi. If it failed, every operation's outcome is [`TxnOutcome::Failed`].
     Multi(
         /// The outcome of each operation, in order.
-        Vec<Outcome>,
+        Vec<TxnOutcome>,
     ),
     /// The operation failed.
     Failed(

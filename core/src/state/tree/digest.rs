@@ -1,5 +1,5 @@
-//! Znode digests, compatible with version 2 of ZooKeeper's `DigestCalculator`, and a history of recent tree digests.
-//! The tree's digest is the sum of the digests of its znodes.
+//! Znode digests, compatible with version 2 of ZooKeeper's `DigestCalculator`. The tree's digest is the sum of the
+//! digests of its znodes.
 
 use crc32fast::Hasher;
 

@@ -1,11 +1,11 @@
-//! The primitive edits from which all tree changes are built. Each keeps the path index, child lists, owner index, ACL
-//! reference counts, data size, quota usage and digest consistent.
+//! The primitive edits from which all tree changes are built. They keep the path index, child lists, owner index, ACL
+//! reference counts, data size, digest and, unless documented otherwise, quota usage consistent.
 
 use std::sync::Arc;
 
 use super::arena::{NO_SLOT, ROOT};
-use super::effect::{NewNode, NodeAt};
-use super::node::Node;
+use super::effect::{LocatedNode, NewNode};
+use super::node::StoredNode;
 use super::{CONFIG_PATH, DataTree, digest};
 use crate::wire::{Acl, StatPersisted, Zxid};
 
@@ -13,7 +13,7 @@ impl DataTree {
     /// Adds a node under its parent and returns its slot. The parent's stat is not changed.
     pub(super) fn insert(&mut self, new: NewNode<'_>) -> u32 {
         let NewNode { path, parent, data, acl, stat } = new;
-        let mut node = Node::new(parent, self.acls.acquire(acl), &stat, digest::is_system(path));
+        let mut node = StoredNode::new(parent, self.acls.acquire(acl), &stat, digest::is_system(path));
         // The node has no slot yet, but its index in the parent's child list is already known.
         node.position = self.arena.get(parent).map_or(0, |parent| parent.children().len() as u32);
         let kind = node.kind();
@@ -66,7 +66,7 @@ impl DataTree {
     /// Replaces a node's data, modifies its stat and updates quota usage.
     pub(super) fn set_data(
         &mut self,
-        at: NodeAt<'_, u32>,
+        at: LocatedNode<'_, u32>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -78,7 +78,7 @@ impl DataTree {
     /// Like [`DataTree::set_data`], but does not update quota usage.
     pub(super) fn set_data_without_quota(
         &mut self,
-        NodeAt { handle: slot, path }: NodeAt<'_, u32>,
+        LocatedNode { handle: slot, path }: LocatedNode<'_, u32>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -131,7 +131,7 @@ impl DataTree {
     pub fn set_config(&mut self, text: &[u8], config_version: Zxid, time_ms: i64) {
         self.add_missing_system_nodes();
         if let Some(handle) = self.arena.find(CONFIG_PATH) {
-            self.set_data(NodeAt { handle, path: CONFIG_PATH }, Some(text), |stat| {
+            self.set_data(LocatedNode { handle, path: CONFIG_PATH }, Some(text), |stat| {
                 stat.version = -1;
                 stat.mzxid = config_version;
                 stat.mtime = time_ms;
@@ -163,6 +163,6 @@ impl DataTree {
 
     /// Returns the length of a node's data in bytes, or 0 if it is null.
     fn data_length(&self, slot: u32) -> usize {
-        self.arena.get(slot).and_then(Node::data_length).unwrap_or(0)
+        self.arena.get(slot).and_then(StoredNode::data_length).unwrap_or(0)
     }
 }

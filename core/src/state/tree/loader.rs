@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::DataTree;
 use super::arena::ROOT;
-use super::effect::{NewNode, NodeAt};
+use super::effect::{LocatedNode, NewNode};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 /// The reason why a snapshot's nodes do not form a valid tree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum LoadError {
+pub enum TreeLoadError {
     /// The first node is not the root.
     #[error("the first node is {path:?}, not the root")]
     NoRoot {
@@ -59,28 +59,28 @@ impl TreeLoader {
     /// Adds a node, replacing any existing node at `path`. The root must come first, with an empty path.
     ///
     /// # Errors
-    /// [`LoadError`] if the root, the parent or the ACL is missing.
+    /// [`TreeLoadError`] if the root, the parent or the ACL is missing.
     pub fn node(
         &mut self,
         path: &str,
         data: Option<&[u8]>,
         acl_key: i64,
         stat: StatPersisted,
-    ) -> Result<(), LoadError> {
+    ) -> Result<(), TreeLoadError> {
         let Some(acl) = self.acls.get(&acl_key).cloned() else {
-            return Err(LoadError::NoAcl { path: path.to_owned(), key: acl_key });
+            return Err(TreeLoadError::NoAcl { path: path.to_owned(), key: acl_key });
         };
         if !self.has_root && !path.is_empty() {
-            return Err(LoadError::NoRoot { path: path.to_owned() });
+            return Err(TreeLoadError::NoRoot { path: path.to_owned() });
         }
         self.has_root = true;
         if let Some(handle) = self.tree.arena.find(path) {
-            self.replace(NodeAt { handle, path }, data, &acl, stat);
+            self.replace(LocatedNode { handle, path }, data, &acl, stat);
             return Ok(());
         }
         let parent = path::split(path).filter(|(_, name)| !name.is_empty());
         let Some(parent) = parent.and_then(|(parent, _)| self.find_parent(parent)) else {
-            return Err(LoadError::NoParent { path: path.to_owned() });
+            return Err(TreeLoadError::NoParent { path: path.to_owned() });
         };
         self.tree.insert(NewNode { path, parent, data, acl: &acl, stat });
         Ok(())
@@ -90,10 +90,10 @@ impl TreeLoader {
     /// recomputes all quota usage.
     ///
     /// # Errors
-    /// [`LoadError::NoRoot`] if no node was added.
-    pub fn finish(mut self, zxid: Zxid) -> Result<DataTree, LoadError> {
+    /// [`TreeLoadError::NoRoot`] if no node was added.
+    pub fn finish(mut self, zxid: Zxid) -> Result<DataTree, TreeLoadError> {
         if !self.has_root {
-            return Err(LoadError::NoRoot { path: String::new() });
+            return Err(TreeLoadError::NoRoot { path: String::new() });
         }
         self.tree.add_missing_system_nodes();
         self.tree.recount_quotas();
@@ -114,7 +114,7 @@ impl TreeLoader {
 
     fn replace(
         &mut self,
-        NodeAt { handle: slot, path }: NodeAt<'_, u32>,
+        LocatedNode { handle: slot, path }: LocatedNode<'_, u32>,
         data: Option<&[u8]>,
         acl: &[Acl],
         stat: StatPersisted,
@@ -126,7 +126,7 @@ impl TreeLoader {
             tree.owners.remove(node.kind(), slot);
         }
         tree.set_acl(slot, acl);
-        tree.set_data(NodeAt { handle: slot, path }, data, |old| *old = stat);
+        tree.set_data(LocatedNode { handle: slot, path }, data, |old| *old = stat);
         if slot != ROOT
             && let Some(node) = tree.arena.get(slot)
         {

@@ -22,10 +22,10 @@ mod owners;
 mod pending;
 mod quota;
 
-pub use change::{Change, Outcome};
+pub use change::{TreeChange, TxnOutcome};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotProgress};
 pub use digest::node_digest;
-pub use loader::{LoadError, TreeLoader};
+pub use loader::{TreeLoadError, TreeLoader};
 pub use node::{NodeKind, NodeRef};
 pub use owners::ReaperCursor;
 pub use pending::{PendingNode, PendingTree};
@@ -38,7 +38,7 @@ use acl_table::AclTable;
 use arena::NodeArena;
 use digest_log::DigestLog;
 use effect::{NewNode, internal_path};
-use owners::OwnerIndex;
+use owners::EphemeralOwnerIndex;
 use quota::QuotaPaths;
 
 /// The path of the znode that holds the ensemble's configuration.
@@ -50,7 +50,7 @@ pub struct DataTree {
     seed: u64,
     arena: NodeArena,
     acls: AclTable,
-    owners: OwnerIndex,
+    owners: EphemeralOwnerIndex,
     quotas: QuotaPaths,
     /// Sum of all nodes' digests, modulo 2^64.
     digest: u64,
@@ -86,7 +86,7 @@ impl DataTree {
             seed,
             arena: NodeArena::new(seed),
             acls: AclTable::new(),
-            owners: OwnerIndex::default(),
+            owners: EphemeralOwnerIndex::default(),
             quotas: QuotaPaths::default(),
             digest: 0,
             data_size: 0,
@@ -196,7 +196,7 @@ impl DataTree {
         let mut stack = vec![top];
         let mut found = 0;
         while let Some(slot) = stack.pop() {
-            let children = self.arena.get(slot).map_or(&[][..], node::Node::children);
+            let children = self.arena.get(slot).map_or(&[][..], node::StoredNode::children);
             found += children.len();
             stack.extend_from_slice(children);
         }

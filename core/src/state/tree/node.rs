@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::DataTree;
 use super::acl_table::AclKey;
-use super::body_allocator::CellId;
-use crate::wire::{Acl, Stat, StatPersisted, Ttl, Zxid};
+use super::body_allocator::BodyCellId;
+use crate::wire::{Acl, EphemeralOwnerCodec, Stat, StatPersisted, Zxid};
 
 /// A stored znode, without its name and data. It is kept small because trees often have millions of znodes.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct StoredNode {
     czxid: Zxid,
     ctime: i64,
     /// Allocated only when needed, because most znodes are leaves that were never modified.
@@ -33,10 +33,10 @@ struct NodeDetails {
     children: Vec<u32>,
 }
 
-impl Node {
+impl StoredNode {
     /// Creates a node without a body. Call `set_body` before reading its name or data.
     pub(super) fn new(parent: u32, acl: AclKey, stat: &StatPersisted, is_system: bool) -> Self {
-        let mut node = Node {
+        let mut node = StoredNode {
             czxid: stat.czxid,
             ctime: stat.ctime,
             details: None,
@@ -71,12 +71,12 @@ impl Node {
     }
 
     /// Returns the cell that holds the node's name and data.
-    pub(super) fn body(&self) -> CellId {
-        CellId { page: self.body_page, cell: self.body_cell }
+    pub(super) fn body(&self) -> BodyCellId {
+        BodyCellId { page: self.body_page, cell: self.body_cell }
     }
 
     /// Records the cell that holds the node's name and data, and the length of the data.
-    pub(super) fn set_body(&mut self, cell_id: CellId, data: Option<&[u8]>) {
+    pub(super) fn set_body(&mut self, cell_id: BodyCellId, data: Option<&[u8]>) {
         (self.body_page, self.body_cell) = (cell_id.page, cell_id.cell);
         (self.has_data, self.data_length) = (data.is_some(), data.map_or(0, |data| data.len() as u32));
     }
@@ -127,13 +127,13 @@ fn initial_stat(czxid: Zxid, ctime: i64) -> StatPersisted {
 /// The type of a znode, which determines its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeKind {
-    /// Exists until it is deleted explicitly.
+    /// A znode that exists until it is deleted explicitly.
     Persistent,
-    /// Is deleted when the session with this id ends.
+    /// A znode that is deleted when the session with this id ends.
     Ephemeral(i64),
-    /// Is deleted some time after its last child is deleted.
+    /// A znode that the server deletes some time after its last child is deleted.
     Container,
-    /// Is deleted once it has no children and has not been modified within its TTL.
+    /// A znode that the server deletes once it has no children and has not been modified within its TTL.
     Ttl {
         /// The time to live after the last modification, in milliseconds.
         ms: i64,
@@ -145,9 +145,9 @@ impl NodeKind {
     pub const fn of_owner(owner: i64) -> Self {
         if owner == 0 {
             NodeKind::Persistent
-        } else if owner == Ttl::CONTAINER_OWNER {
+        } else if owner == EphemeralOwnerCodec::CONTAINER_OWNER {
             NodeKind::Container
-        } else if let Some(ms) = Ttl::from_owner(owner) {
+        } else if let Some(ms) = EphemeralOwnerCodec::decode_ttl(owner) {
             NodeKind::Ttl { ms }
         } else {
             NodeKind::Ephemeral(owner)
@@ -159,8 +159,8 @@ impl NodeKind {
         match self {
             NodeKind::Persistent => 0,
             NodeKind::Ephemeral(session) => session,
-            NodeKind::Container => Ttl::CONTAINER_OWNER,
-            NodeKind::Ttl { ms } => Ttl::owner(ms),
+            NodeKind::Container => EphemeralOwnerCodec::CONTAINER_OWNER,
+            NodeKind::Ttl { ms } => EphemeralOwnerCodec::encode_ttl(ms),
         }
     }
 }
@@ -169,11 +169,11 @@ impl NodeKind {
 #[derive(Debug, Clone, Copy)]
 pub struct NodeRef<'a> {
     tree: &'a DataTree,
-    node: &'a Node,
+    node: &'a StoredNode,
 }
 
 impl<'a> NodeRef<'a> {
-    pub(super) fn new(tree: &'a DataTree, node: &'a Node) -> Self {
+    pub(super) fn new(tree: &'a DataTree, node: &'a StoredNode) -> Self {
         NodeRef { tree, node }
     }
 
@@ -253,9 +253,9 @@ impl<'a> NodeRef<'a> {
 mod tests {
     use super::*;
 
-    /// In a tree of a million znodes, each extra word costs 8 MB.
+    /// Guards the size of `StoredNode`: in a tree of a million znodes, each extra word costs 8 MB.
     #[test]
     fn a_stored_node_is_small() {
-        assert_eq!(size_of::<Option<Node>>(), 48);
+        assert_eq!(size_of::<Option<StoredNode>>(), 48);
     }
 }

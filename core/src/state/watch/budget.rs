@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The key under which connections share a watch budget. The caller chooses it; the server uses the client's IP
 /// address.
-pub type ClientId = u128;
+pub type WatchBudgetKey = u128;
 
 /// Estimated memory overhead of a watch in the tables, in bytes, in addition to its path.
 const WATCH_OVERHEAD_BYTES: usize = 256;
@@ -25,11 +25,11 @@ pub struct WatchLimitExceeded {
 pub(super) struct WatchBudget {
     /// The per-client limit, in bytes.
     limit: usize,
-    clients: BTreeMap<ClientId, ClientUsage>,
+    clients: BTreeMap<WatchBudgetKey, ClientWatchUsage>,
 }
 
 #[derive(Debug, Default)]
-struct ClientUsage {
+struct ClientWatchUsage {
     connections: usize,
     bytes: usize,
     was_refused: bool,
@@ -47,12 +47,12 @@ impl WatchBudget {
     }
 
     /// Registers a connection of `client`.
-    pub(super) fn add_connection(&mut self, client: ClientId) {
+    pub(super) fn add_connection(&mut self, client: WatchBudgetKey) {
         self.clients.entry(client).or_default().connections += 1;
     }
 
     /// Unregisters a connection of `client`. The connection's watches must already be released.
-    pub(super) fn remove_connection(&mut self, client: ClientId) {
+    pub(super) fn remove_connection(&mut self, client: WatchBudgetKey) {
         if let Some(usage) = self.clients.get_mut(&client) {
             usage.connections -= 1;
             if usage.connections == 0 {
@@ -62,7 +62,7 @@ impl WatchBudget {
     }
 
     /// Charges `client` for a watch on `path`, or fails if that would exceed the limit.
-    pub(super) fn reserve(&mut self, client: ClientId, path: &str) -> Result<(), WatchLimitExceeded> {
+    pub(super) fn reserve(&mut self, client: WatchBudgetKey, path: &str) -> Result<(), WatchLimitExceeded> {
         let Some(usage) = self.clients.get_mut(&client) else { return Ok(()) };
         let bytes = usage.bytes + cost(path);
         if bytes > self.limit {
@@ -73,7 +73,7 @@ impl WatchBudget {
         Ok(())
     }
 
-    pub(super) fn release(&mut self, client: ClientId, path: &str) {
+    pub(super) fn release(&mut self, client: WatchBudgetKey, path: &str) {
         if let Some(usage) = self.clients.get_mut(&client) {
             usage.bytes -= cost(path);
             usage.was_refused = false;

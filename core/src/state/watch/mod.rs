@@ -6,10 +6,10 @@ mod path_table;
 mod table;
 mod watchers;
 
-pub use budget::{ClientId, WatchLimitExceeded};
-pub use table::{OneShotKind, WatchTable};
+pub use budget::{WatchBudgetKey, WatchLimitExceeded};
+pub use table::{OneShotWatchKind, WatchTable};
 
-use crate::wire::EventKind;
+use crate::wire::WatchEventType;
 
 /// The id of a connection that sets watches.
 pub type WatcherId = u64;
@@ -18,7 +18,7 @@ pub type WatcherId = u64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchEvent<'a> {
     /// The event type.
-    pub kind: EventKind,
+    pub kind: WatchEventType,
     /// The path of the znode that the event refers to.
     pub path: &'a str,
 }

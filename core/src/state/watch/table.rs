@@ -12,12 +12,12 @@ use foldhash::fast::FixedState;
 use super::budget::WatchBudget;
 use super::path_table::{HashedPath, PathTable};
 use super::watchers::PathWatchers;
-use super::{ClientId, WatchEvent, WatchLimitExceeded, WatcherId};
-use crate::wire::{AddWatchMode, EventKind, WatcherKind, path};
+use super::{WatchBudgetKey, WatchEvent, WatchLimitExceeded, WatcherId};
+use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
 
 /// The type of one-shot watch that a read sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OneShotKind {
+pub enum OneShotWatchKind {
     /// A watch on the znode's data or existence.
     Data,
     /// A watch on the znode's children.
@@ -44,7 +44,7 @@ const SHARDS: usize = 256;
 pub struct WatchTable {
     paths: Vec<PathTable<PathWatchers>>,
     hasher: FixedState,
-    watchers: BTreeMap<WatcherId, Watcher>,
+    watchers: BTreeMap<WatcherId, WatcherState>,
     budget: WatchBudget,
     recursive: usize,
     /// The cached result of [`WatchTable::len`], which monitoring may request every second.
@@ -52,9 +52,9 @@ pub struct WatchTable {
 }
 
 #[derive(Debug, Default)]
-struct Watcher {
+struct WatcherState {
     /// The client whose budget is charged, or `None` if this watcher has no limit.
-    client: Option<ClientId>,
+    client: Option<WatchBudgetKey>,
     /// The watched paths, so that closing a connection does not need to scan all watches.
     paths: PathTable<()>,
 }
@@ -85,20 +85,20 @@ impl WatchTable {
 
     /// Registers `watcher` as a connection of `client`, whose budget is charged for its watches until it is removed.
     /// Any existing watches of `watcher` are dropped.
-    pub fn register(&mut self, watcher: WatcherId, client: ClientId) {
+    pub fn register(&mut self, watcher: WatcherId, client: WatchBudgetKey) {
         self.remove_watcher(watcher);
         self.budget.add_connection(client);
-        self.watchers.insert(watcher, Watcher { client: Some(client), paths: PathTable::default() });
+        self.watchers.insert(watcher, WatcherState { client: Some(client), paths: PathTable::default() });
     }
 
     /// Sets a one-shot watch. A watch that is set twice still fires only once.
     ///
     /// # Errors
     /// [`WatchLimitExceeded`] if the watch would exceed the client's memory limit.
-    pub fn add(&mut self, watched: OneShotKind, path: &str, watcher: WatcherId) -> Result<(), WatchLimitExceeded> {
-        let mode = match watched {
-            OneShotKind::Data => DATA,
-            OneShotKind::Children => CHILDREN,
+    pub fn add(&mut self, kind: OneShotWatchKind, path: &str, watcher: WatcherId) -> Result<(), WatchLimitExceeded> {
+        let mode = match kind {
+            OneShotWatchKind::Data => DATA,
+            OneShotWatchKind::Children => CHILDREN,
         };
         self.set(path, watcher, mode)
     }
@@ -132,7 +132,7 @@ impl WatchTable {
 
     /// Removes all watches of a connection.
     pub fn remove_watcher(&mut self, watcher: WatcherId) {
-        let Some(Watcher { client, paths }) = self.watchers.remove(&watcher) else { return };
+        let Some(WatcherState { client, paths }) = self.watchers.remove(&watcher) else { return };
         for (hash, path) in paths.into_paths() {
             self.clear(HashedPath { hash, path: &path }, watcher, u8::MAX);
             if let Some(client) = client {
@@ -144,23 +144,24 @@ impl WatchTable {
         }
     }
 
-    /// Triggers the watches for a created znode: its data watches, and then its parent's child watches.
+    /// Triggers the watches for a created znode: its data watches and its ancestors' recursive watches, and then its
+    /// parent's child watches.
     pub fn created(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
-        self.fire_data(EventKind::NodeCreated, path, deliver);
-        self.fire_children(EventKind::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
+        self.fire_data(WatchEventType::NodeCreated, path, deliver);
+        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
     }
 
-    /// Triggers the watches for a deleted znode: its data watches, its child watches, and then its parent's child
-    /// watches. Each watcher receives `NodeDeleted` only once.
+    /// Triggers the watches for a deleted znode: its data watches and its ancestors' recursive watches, its child
+    /// watches, and then its parent's child watches. Each watcher receives `NodeDeleted` only once.
     pub fn deleted(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
-        let notified = self.fire_data(EventKind::NodeDeleted, path, deliver);
-        self.fire_children(EventKind::NodeDeleted, path, &notified, deliver);
-        self.fire_children(EventKind::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
+        let notified = self.fire_data(WatchEventType::NodeDeleted, path, deliver);
+        self.fire_children(WatchEventType::NodeDeleted, path, &notified, deliver);
+        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
     }
 
-    /// Triggers the data watches for a znode whose data was set.
+    /// Triggers the watches for a znode whose data was set: its data watches and its ancestors' recursive watches.
     pub fn data_changed(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
-        self.fire_data(EventKind::NodeDataChanged, path, deliver);
+        self.fire_data(WatchEventType::NodeDataChanged, path, deliver);
     }
 
     /// Returns the number of watches as ZooKeeper counts them. A persistent, non-recursive watch counts twice, as a
@@ -184,8 +185,8 @@ impl WatchTable {
     /// `wchp` four-letter words.
     pub fn data_watches(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = WatcherId>)> {
         let paths = self.paths.iter().flat_map(PathTable::iter);
-        let of_data = paths.filter(|(_, watchers)| watchers.with_mode(DATA_MODES).next().is_some());
-        of_data.map(|(path, watchers)| (path, watchers.with_mode(DATA_MODES)))
+        let with_data_watches = paths.filter(|(_, watchers)| watchers.with_mode(DATA_MODES).next().is_some());
+        with_data_watches.map(|(path, watchers)| (path, watchers.with_mode(DATA_MODES)))
     }
 
     /// Returns the connections that have a watch of any kind on exactly this path.
@@ -257,7 +258,7 @@ impl WatchTable {
 
     fn fire_data(
         &mut self,
-        kind: EventKind,
+        kind: WatchEventType,
         path: &str,
         deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>),
     ) -> BTreeSet<WatcherId> {
@@ -275,7 +276,7 @@ impl WatchTable {
 
     fn fire_children(
         &mut self,
-        kind: EventKind,
+        kind: WatchEventType,
         path: &str,
         except: &BTreeSet<WatcherId>,
         deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>),
@@ -350,37 +351,37 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    type Delivered = Vec<(Vec<WatcherId>, EventKind, String)>;
+    type DeliveredEvents = Vec<(Vec<WatcherId>, WatchEventType, String)>;
 
-    fn record(notified: &mut Delivered) -> impl FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>) {
+    fn record(notified: &mut DeliveredEvents) -> impl FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>) {
         |watchers, event| notified.push((watchers.iter().copied().collect(), event.kind, event.path.to_owned()))
     }
 
     #[test]
     fn a_one_shot_watch_fires_once() {
         let (mut table, mut notified) = (WatchTable::default(), Vec::new());
-        table.add(OneShotKind::Data, "/a", 1).unwrap();
-        table.add(OneShotKind::Data, "/a", 1).unwrap();
+        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
+        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
         table.data_changed("/a", &mut record(&mut notified));
         table.data_changed("/a", &mut record(&mut notified));
-        assert_eq!(notified, [(vec![1], EventKind::NodeDataChanged, "/a".into())]);
+        assert_eq!(notified, [(vec![1], WatchEventType::NodeDataChanged, "/a".into())]);
         assert!(table.is_empty() && table.watchers.is_empty());
     }
 
     #[test]
     fn deletion_notifies_each_watcher_once() {
         let (mut table, mut notified) = (WatchTable::default(), Vec::new());
-        table.add(OneShotKind::Data, "/a", 1).unwrap();
-        table.add(OneShotKind::Children, "/a", 1).unwrap();
-        table.add(OneShotKind::Children, "/a", 2).unwrap();
-        table.add(OneShotKind::Children, "/", 3).unwrap();
+        table.add(OneShotWatchKind::Data, "/a", 1).unwrap();
+        table.add(OneShotWatchKind::Children, "/a", 1).unwrap();
+        table.add(OneShotWatchKind::Children, "/a", 2).unwrap();
+        table.add(OneShotWatchKind::Children, "/", 3).unwrap();
         table.deleted("/a", &mut record(&mut notified));
         assert_eq!(
             notified,
             [
-                (vec![1], EventKind::NodeDeleted, "/a".into()),
-                (vec![2], EventKind::NodeDeleted, "/a".into()),
-                (vec![3], EventKind::NodeChildrenChanged, "/".into()),
+                (vec![1], WatchEventType::NodeDeleted, "/a".into()),
+                (vec![2], WatchEventType::NodeDeleted, "/a".into()),
+                (vec![3], WatchEventType::NodeChildrenChanged, "/".into()),
             ]
         );
         assert!(table.is_empty() && table.watchers.is_empty());
@@ -396,9 +397,9 @@ mod tests {
         assert_eq!(
             notified,
             [
-                (vec![1], EventKind::NodeCreated, "/a/b".into()),
-                (vec![2], EventKind::NodeChildrenChanged, "/a".into()),
-                (vec![1, 2], EventKind::NodeDataChanged, "/a".into()),
+                (vec![1], WatchEventType::NodeCreated, "/a/b".into()),
+                (vec![2], WatchEventType::NodeChildrenChanged, "/a".into()),
+                (vec![1, 2], WatchEventType::NodeDataChanged, "/a".into()),
             ]
         );
         table.remove_watcher(1);
@@ -413,7 +414,7 @@ mod tests {
     fn a_path_is_stored_once() {
         let mut table = WatchTable::default();
         for watcher in 1..=3 {
-            table.add(OneShotKind::Data, "/a", watcher).unwrap();
+            table.add(OneShotWatchKind::Data, "/a", watcher).unwrap();
             table.add_persistent(AddWatchMode::Persistent, "/a", watcher).unwrap();
         }
         let key = table.key("/a");
@@ -429,23 +430,26 @@ mod tests {
         for (watcher, client) in [(1, 7), (2, 7), (3, 8)] {
             table.register(watcher, client);
         }
-        table.add(OneShotKind::Data, &long("a"), 1).unwrap();
-        table.add(OneShotKind::Children, &long("a"), 1).unwrap();
-        table.add(OneShotKind::Data, &long("b"), 1).unwrap();
-        table.add(OneShotKind::Data, &long("b"), 2).unwrap();
-        assert_eq!(table.add(OneShotKind::Data, &long("c"), 1), Err(WatchLimitExceeded { limit: 900, is_first: true }));
+        table.add(OneShotWatchKind::Data, &long("a"), 1).unwrap();
+        table.add(OneShotWatchKind::Children, &long("a"), 1).unwrap();
+        table.add(OneShotWatchKind::Data, &long("b"), 1).unwrap();
+        table.add(OneShotWatchKind::Data, &long("b"), 2).unwrap();
+        assert_eq!(
+            table.add(OneShotWatchKind::Data, &long("c"), 1),
+            Err(WatchLimitExceeded { limit: 900, is_first: true })
+        );
         assert_eq!(
             table.add_persistent(AddWatchMode::Persistent, &long("c"), 2),
             Err(WatchLimitExceeded { limit: 900, is_first: false })
         );
-        table.add(OneShotKind::Data, &long("b"), 2).unwrap();
-        table.add(OneShotKind::Data, &long("c"), 3).unwrap();
+        table.add(OneShotWatchKind::Data, &long("b"), 2).unwrap();
+        table.add(OneShotWatchKind::Data, &long("c"), 3).unwrap();
         assert_eq!((table.len(), table.max_client_bytes()), (5, 900));
         // Every way of removing a watch must release its budget.
         table.data_changed(&long("a"), &mut |_, _| {});
         assert_eq!(table.max_client_bytes(), 900, "the child watch on the same path is still charged");
         table.deleted(&long("a"), &mut |_, _| {});
-        table.add(OneShotKind::Data, &long("c"), 1).unwrap();
+        table.add(OneShotWatchKind::Data, &long("c"), 1).unwrap();
         assert!(table.remove(WatcherKind::Any, &long("c"), 1));
         assert_eq!(table.max_client_bytes(), 600);
         for watcher in 1..=3 {
@@ -460,7 +464,8 @@ mod tests {
         fn cached_watch_count_matches_a_full_scan(steps: Vec<(u8, bool, u8, u8)>) {
             let mut table = WatchTable::default();
             for (step, path, watcher, mode) in steps {
-                let (path, watcher, mode) = (if path { "/a" } else { "/a/b" }, WatcherId::from(watcher % 3), 1 << (mode % 4));
+                let (path, watcher, mode) =
+                    (if path { "/a" } else { "/a/b" }, WatcherId::from(watcher % 3), 1 << (mode % 4));
                 match step % 8 {
                     0 => table.deleted(path, &mut |_, _| ()),
                     1 => table.data_changed(path, &mut |_, _| ()),

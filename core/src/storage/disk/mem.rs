@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::mem_state::MemDiskState;
-use super::{DirLock, Disk, DiskWriter};
+use super::{DirLock, Disk, WritableFile};
 
 /// An in-memory disk with crash simulation and fault injection. Clones share their state; [`MemDisk::fork`] makes an
 /// independent copy.
@@ -72,16 +72,16 @@ impl MemDisk {
 }
 
 impl Disk for MemDisk {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskWriter>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let mut state = self.state();
         let inode = state.create(path)?;
-        Ok(Box::new(MemWriter { disk: self.clone(), inode, boot: state.boot, position: 0 }))
+        Ok(Box::new(MemFileWriter { disk: self.clone(), inode, boot: state.boot, position: 0 }))
     }
 
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>> {
         let state = self.state();
         state.file(path)?;
-        Ok(Box::new(MemReader { disk: self.clone(), path: path.to_owned(), boot: state.boot, position: offset }))
+        Ok(Box::new(MemFileReader { disk: self.clone(), path: path.to_owned(), boot: state.boot, position: offset }))
     }
 
     fn next_data_offset(&self, path: &Path, offset: u64) -> io::Result<u64> {
@@ -126,14 +126,14 @@ impl Disk for MemDisk {
 }
 
 #[derive(Debug)]
-struct MemWriter {
+struct MemFileWriter {
     disk: MemDisk,
     inode: u64,
     boot: u64,
     position: u64,
 }
 
-impl MemWriter {
+impl MemFileWriter {
     fn state(&self) -> io::Result<MutexGuard<'_, MemDiskState>> {
         let state = self.disk.state();
         state.check_boot(self.boot)?;
@@ -141,7 +141,7 @@ impl MemWriter {
     }
 }
 
-impl DiskWriter for MemWriter {
+impl WritableFile for MemFileWriter {
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         let (inode, position) = (self.inode, self.position);
         self.state()?.write(inode, position, bytes)?;
@@ -159,14 +159,14 @@ impl DiskWriter for MemWriter {
 }
 
 #[derive(Debug)]
-struct MemReader {
+struct MemFileReader {
     disk: MemDisk,
     path: PathBuf,
     boot: u64,
     position: u64,
 }
 
-impl Read for MemReader {
+impl Read for MemFileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut state = self.disk.state();
         state.check_boot(self.boot)?;

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 /// Contents of a sparse file: `bytes`, followed by implicit zeros up to `len`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct FileContent {
+pub(super) struct SparseFileContent {
     bytes: Vec<u8>,
     pub(super) len: u64,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct FileState {
-    pub(super) live: FileContent,
-    durable: FileContent,
+pub(super) struct MemFile {
+    pub(super) live: SparseFileContent,
+    durable: SparseFileContent,
     unsynced: Vec<FileChange>,
 }
 
@@ -35,7 +35,7 @@ enum DirChange {
 /// All files and directories of a `MemDisk`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MemDiskState {
-    files: BTreeMap<u64, FileState>,
+    files: BTreeMap<u64, MemFile>,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
     unsynced_names: Vec<DirChange>,
@@ -49,7 +49,7 @@ pub(super) struct MemDiskState {
     pub(super) fault: Option<(u64, io::ErrorKind)>,
 }
 
-impl FileContent {
+impl SparseFileContent {
     pub(super) fn to_vec(&self) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes.resize(self.len as usize, 0);
@@ -88,7 +88,7 @@ impl FileContent {
     }
 }
 
-impl FileState {
+impl MemFile {
     fn change(&mut self, change: FileChange) {
         self.live.apply(&change);
         self.unsynced.push(change);
@@ -107,7 +107,7 @@ impl MemDiskState {
         self.names.get(path).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    pub(super) fn file(&self, path: &Path) -> io::Result<&FileState> {
+    pub(super) fn file(&self, path: &Path) -> io::Result<&MemFile> {
         let inode = self.inode(path)?;
         self.files.get(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -121,7 +121,7 @@ impl MemDiskState {
             self.file_mut(inode)?.change(FileChange::SetLen(0));
             return Ok(inode);
         }
-        let inode = self.new_file(FileState::default());
+        let inode = self.new_file(MemFile::default());
         self.change_names(DirChange::Link(path.to_owned(), inode));
         Ok(inode)
     }
@@ -194,8 +194,8 @@ impl MemDiskState {
         if let Some(dir) = path.parent() {
             self.create_dir_all(dir);
         }
-        let content = FileContent { bytes: bytes.to_vec(), len: bytes.len() as u64 };
-        let inode = self.new_file(FileState { live: content.clone(), durable: content, unsynced: Vec::new() });
+        let content = SparseFileContent { bytes: bytes.to_vec(), len: bytes.len() as u64 };
+        let inode = self.new_file(MemFile { live: content.clone(), durable: content, unsynced: Vec::new() });
         self.names.insert(path.to_owned(), inode);
         self.durable_names.insert(path.to_owned(), inode);
     }
@@ -216,14 +216,14 @@ impl MemDiskState {
         }
     }
 
-    fn new_file(&mut self, file: FileState) -> u64 {
+    fn new_file(&mut self, file: MemFile) -> u64 {
         let inode = self.next_inode;
         self.next_inode += 1;
         self.files.insert(inode, file);
         inode
     }
 
-    fn file_mut(&mut self, inode: u64) -> io::Result<&mut FileState> {
+    fn file_mut(&mut self, inode: u64) -> io::Result<&mut MemFile> {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
@@ -244,7 +244,7 @@ impl MemDiskState {
     }
 }
 
-impl FileState {
+impl MemFile {
     fn crash(&mut self, choose: &mut impl FnMut(u64) -> u64) {
         let changes = std::mem::take(&mut self.unsynced);
         if !changes.is_empty() {

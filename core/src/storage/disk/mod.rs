@@ -16,11 +16,11 @@ pub use real::RealDisk;
 
 /// The file system operations that storage needs. All methods block.
 ///
-/// A file's contents are durable only after [`DiskWriter::sync_data`], and its directory entry only after
+/// A file's contents are durable only after [`WritableFile::sync_data`], and its directory entry only after
 /// [`Disk::sync_dir`].
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Opens a file for writing, creating it or truncating it to zero length.
-    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskWriter>>;
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>>;
     /// Opens a file for reading, starting at byte `offset`.
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>>;
     /// Returns the first byte offset at or after `offset` that is not in a hole, or the end of the file if only a hole
@@ -69,7 +69,7 @@ impl DirLock {
 }
 
 /// A file that is open for sequential writing.
-pub trait DiskWriter: Debug + Send {
+pub trait WritableFile: Debug + Send {
     /// Writes all of `bytes` at the current position.
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()>;
     /// Sets the file length to `len` bytes without moving the write position. An extension is a hole that reads as
@@ -84,7 +84,7 @@ pub trait DiskWriter: Debug + Send {
 pub(super) fn write_atomically<T>(
     disk: &dyn Disk,
     path: &Path,
-    write: impl FnOnce(&mut dyn DiskWriter) -> Result<T, Error>,
+    write: impl FnOnce(&mut dyn WritableFile) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let temporary = temporary(path);
     let mut file = disk.create(&temporary).map_err(Error::io("create", &temporary))?;

@@ -7,18 +7,18 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-use super::{DirLock, Disk, DiskWriter};
+use super::{DirLock, Disk, WritableFile};
 
 /// A `Disk` backed by the operating system's file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
 #[derive(Debug)]
-struct RealWriter(File);
+struct RealFileWriter(File);
 
 impl Disk for RealDisk {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskWriter>> {
-        Ok(Box::new(RealWriter(File::create(path)?)))
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
+        Ok(Box::new(RealFileWriter(File::create(path)?)))
     }
 
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>> {
@@ -95,7 +95,7 @@ impl Disk for RealDisk {
     }
 }
 
-impl DiskWriter for RealWriter {
+impl WritableFile for RealFileWriter {
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all(bytes)
     }
@@ -124,7 +124,8 @@ mod tests {
         }
     }
 
-    /// Also accepts the queried offset, which a file system without hole support returns.
+    /// `next_data_offset` inside a trailing hole returns the end of the file. A file system without hole support
+    /// returns the queried offset instead, which the test also accepts.
     #[test]
     fn next_data_offset_skips_a_hole() {
         let dir = tempfile::tempdir().unwrap();

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::error::unreasonable_length;
 use super::log_format::{FILE_HEADER_BYTES, RECORD_END, RECORD_HEADER_BYTES, header, parse_record_header, zxid_of};
-use super::record_scan::{self, ScanResult};
+use super::record_scan::{self, RecordScanResult};
 use super::{Disk, Error, checksum};
 use crate::wire::Zxid;
 use crate::wire::jute::{Decode, Encode};
@@ -24,7 +24,7 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// An encoded transaction read from a log file.
 #[derive(Debug, Clone)]
-pub struct LogEntry {
+pub struct LogFileEntry {
     /// Zxid of the transaction.
     pub zxid: Zxid,
     /// The encoded header, transaction and digest. These are the same bytes as in the Zab proposal.
@@ -35,7 +35,7 @@ pub struct LogEntry {
     pub path: Arc<Path>,
 }
 
-impl LogEntry {
+impl LogFileEntry {
     /// Decodes the transaction.
     ///
     /// # Errors
@@ -139,7 +139,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Returns [`Error::Corrupt`] for invalid data other than a torn tail, or [`Error::Io`].
-    pub fn next_entry(&mut self) -> Result<Option<LogEntry>, Error> {
+    pub fn next_entry(&mut self) -> Result<Option<LogFileEntry>, Error> {
         let entry = self.next_checked(|record| (!record.checksum_ok).then_some("the checksum is wrong"))?;
         Ok(entry.map(|(entry, _)| entry))
     }
@@ -151,7 +151,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Same as [`LogReader::next_entry`].
-    pub fn next_unchecked(&mut self) -> Result<Option<(LogEntry, bool)>, Error> {
+    pub fn next_unchecked(&mut self) -> Result<Option<(LogFileEntry, bool)>, Error> {
         self.next_checked(|record| {
             let is_undecodable = !record.checksum_ok && TxnRecord::from_bytes(&record.bytes).is_err();
             is_undecodable.then_some("the checksum is wrong and the transaction cannot be decoded")
@@ -163,7 +163,7 @@ impl LogReader {
     /// # Errors
     /// Returns [`Error::Io`] if the file cannot be read.
     pub fn skip_corruption(&mut self) -> Result<Option<u64>, Error> {
-        let ScanResult::RecordAt(next) = self.search(self.offset + 1)? else {
+        let RecordScanResult::RecordAt(next) = self.search(self.offset + 1)? else {
             self.end = Some(LogEnd::Clean);
             return Ok(None);
         };
@@ -208,7 +208,7 @@ impl LogReader {
     fn next_checked(
         &mut self,
         reject: impl Fn(&RawRecord) -> Option<&'static str>,
-    ) -> Result<Option<(LogEntry, bool)>, Error> {
+    ) -> Result<Option<(LogFileEntry, bool)>, Error> {
         match self.try_next(&reject) {
             // If the file is still being written, the read buffer may hold stale zeros where there are now records.
             // Reread once before reporting corruption.
@@ -223,11 +223,11 @@ impl LogReader {
     fn try_next(
         &mut self,
         reject: impl Fn(&RawRecord) -> Option<&'static str>,
-    ) -> Result<Option<(LogEntry, bool)>, Error> {
+    ) -> Result<Option<(LogFileEntry, bool)>, Error> {
         if self.end.is_some() {
             return Ok(None);
         }
-        let bad = loop {
+        let invalid = loop {
             if self.offset >= self.file_len {
                 self.end = Some(LogEnd::Clean);
                 return Ok(None);
@@ -235,7 +235,7 @@ impl LogReader {
             let record = match self.read_record() {
                 Ok(record) => record,
                 Err(RecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
-                Err(RecordReadError::Invalid(bad)) => break bad,
+                Err(RecordReadError::Invalid(invalid)) => break invalid,
             };
             if record.zxid > self.last {
                 let Some(reason) = reject(&record) else { return Ok(Some(self.accept(record))) };
@@ -246,7 +246,7 @@ impl LogReader {
             }
             self.offset += record.length();
         };
-        self.end = Some(self.classify_invalid(bad)?);
+        self.end = Some(self.classify_invalid(invalid)?);
         Ok(None)
     }
 
@@ -279,12 +279,12 @@ impl LogReader {
         Ok(())
     }
 
-    fn accept(&mut self, record: RawRecord) -> (LogEntry, bool) {
+    fn accept(&mut self, record: RawRecord) -> (LogFileEntry, bool) {
         let offset = self.offset;
         self.offset += record.length();
         let RawRecord { zxid, bytes, checksum_ok } = record;
         self.last = zxid;
-        (LogEntry { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
+        (LogFileEntry { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
     }
 
     fn read_header(&mut self) -> Result<(), Error> {
@@ -300,7 +300,7 @@ impl LogReader {
         // A crash just after the file was created can leave it empty, or with a prefix of the header followed by zeros.
         let same = head.iter().zip(&expected).take_while(|(found, expected)| found == expected).count();
         if head[same..].iter().all(|byte| *byte == 0) {
-            if let ScanResult::RecordAt(offset) = self.search(0)? {
+            if let RecordScanResult::RecordAt(offset) = self.search(0)? {
                 let reason = format!("the file header is missing, but there is a transaction at byte {offset}");
                 return Err(Error::corrupt(&self.path, 0, reason));
             }
@@ -347,27 +347,28 @@ impl LogReader {
         }
     }
 
-    /// Classifies an invalid record: it is a torn tail if no valid record follows it, and otherwise corruption.
-    fn classify_invalid(&self, bad: InvalidRecord) -> Result<LogEnd, Error> {
+    /// Decides how the file ends at an invalid record. The record is corruption if a torn write cannot explain it, or
+    /// if a valid record follows it. Otherwise it is a torn tail, or a clean end if only zeros remain.
+    fn classify_invalid(&self, invalid: InvalidRecord) -> Result<LogEnd, Error> {
         let offset = self.offset;
-        let (reason, end) = match bad {
+        let (reason, end) = match invalid {
             InvalidRecord::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
             InvalidRecord::Zeros => ("the record header is all zeros", LogEnd::Clean),
             InvalidRecord::MaybeTorn(reason) => (reason, LogEnd::Torn { offset, reason }),
         };
         match self.search(offset + 1)? {
-            ScanResult::RecordAt(next) => {
+            RecordScanResult::RecordAt(next) => {
                 let reason = format!("{reason}, yet a transaction follows at byte {next}");
                 Err(Error::corrupt(&self.path, offset, reason))
             }
-            ScanResult::Garbage if end == LogEnd::Clean => {
+            RecordScanResult::Garbage if end == LogEnd::Clean => {
                 Ok(LogEnd::Torn { offset, reason: "invalid data follows the zero padding" })
             }
-            ScanResult::Garbage | ScanResult::Zeros => Ok(end),
+            RecordScanResult::Garbage | RecordScanResult::Zeros => Ok(end),
         }
     }
 
-    fn search(&self, from: u64) -> Result<ScanResult, Error> {
+    fn search(&self, from: u64) -> Result<RecordScanResult, Error> {
         record_scan::find_next_record(self.disk.as_ref(), &self.path, from, self.last, self.max_entry)
     }
 }
@@ -384,8 +385,8 @@ impl fmt::Debug for LogReader {
 }
 
 impl From<InvalidRecord> for RecordReadError {
-    fn from(bad: InvalidRecord) -> Self {
-        RecordReadError::Invalid(bad)
+    fn from(invalid: InvalidRecord) -> Self {
+        RecordReadError::Invalid(invalid)
     }
 }
 

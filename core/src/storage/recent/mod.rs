@@ -17,7 +17,7 @@ use crate::wire::Zxid;
 
 /// The last entries of a transaction log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecentEntries {
+pub struct RecentLogEntries {
     /// The zxid that precedes the first entry, or the last logged zxid if `entries` is empty.
     pub before: Zxid,
     /// The encoded entries, in zxid order and without gaps.
@@ -40,9 +40,10 @@ pub fn recent_entries(
     max_entries: usize,
     max_bytes: usize,
     max_entry_bytes: usize,
-) -> Result<RecentEntries, Error> {
-    let boundaries = GapBoundaries::read(disk.as_ref(), snap_dir)?;
-    let mut collector = TailCollector { boundaries, before: through, entries: VecDeque::new(), max_entries, max_bytes };
+) -> Result<RecentLogEntries, Error> {
+    let snapshot_zxids = SnapshotZxids::read(disk.as_ref(), snap_dir)?;
+    let mut collector =
+        LogTailCollector { snapshot_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
     for (first, path) in log_files(disk.as_ref(), log_dir)?.into_iter().rev() {
         if first > through {
             continue;
@@ -62,11 +63,11 @@ pub fn recent_entries(
 
 /// The zxids of all snapshots. Where one lies between two epochs of the log, transactions may be missing.
 #[derive(Debug)]
-struct GapBoundaries(Vec<Zxid>);
+struct SnapshotZxids(Vec<Zxid>);
 
-impl GapBoundaries {
+impl SnapshotZxids {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
-        Ok(GapBoundaries(snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect()))
+        Ok(SnapshotZxids(snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect()))
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
@@ -95,7 +96,7 @@ impl LogFileTail {
         disk: &Arc<dyn Disk>,
         path: &Path,
         through: Zxid,
-        collector: &TailCollector,
+        collector: &LogTailCollector,
         max_entry_bytes: usize,
     ) -> Result<(), Error> {
         let mut reader = LogReader::open(disk, path, max_entry_bytes)?;
@@ -105,7 +106,7 @@ impl LogFileTail {
             if entry.zxid > through {
                 break;
             }
-            if last.is_some_and(|last| !collector.boundaries.is_contiguous(last, entry.zxid)) {
+            if last.is_some_and(|last| !collector.snapshot_zxids.is_contiguous(last, entry.zxid)) {
                 *self = LogFileTail::default();
             }
             last = Some(entry.zxid);
@@ -125,17 +126,18 @@ impl LogFileTail {
     }
 }
 
-/// Collects entries from the newest log file to the oldest. The limits hold the budget that remains for older files.
+/// Collects entries from the newest log file to the oldest. `max_entries` and `max_bytes` are the budget that remains
+/// for older files.
 #[derive(Debug)]
-struct TailCollector {
-    boundaries: GapBoundaries,
+struct LogTailCollector {
+    snapshot_zxids: SnapshotZxids,
     before: Zxid,
     entries: VecDeque<(Zxid, Bytes)>,
     max_entries: usize,
     max_bytes: usize,
 }
 
-impl TailCollector {
+impl LogTailCollector {
     /// Prepends the tail of an older file if it is contiguous with the collected entries. Returns whether to continue
     /// with the next older file.
     fn prepend(&mut self, file: LogFileTail, through: Zxid) -> bool {
@@ -145,7 +147,7 @@ impl TailCollector {
         };
         let joins = match self.entries.front() {
             None => last == through,
-            Some((first, _)) => self.boundaries.is_contiguous(last, *first),
+            Some((first, _)) => self.snapshot_zxids.is_contiguous(last, *first),
         };
         if !joins {
             return false;
@@ -163,7 +165,7 @@ impl TailCollector {
         file.covers_whole_file
     }
 
-    fn finish(mut self, through: Zxid) -> RecentEntries {
+    fn finish(mut self, through: Zxid) -> RecentLogEntries {
         match self.entries.front() {
             None => self.before = through,
             // The first entry's predecessor was not read. Derive it from the zxid, or else use the first entry as
@@ -176,7 +178,7 @@ impl TailCollector {
             },
             Some(_) => {}
         }
-        RecentEntries { before: self.before, entries: self.entries.into() }
+        RecentLogEntries { before: self.before, entries: self.entries.into() }
     }
 }
 
@@ -187,9 +189,9 @@ fn predecessor(zxid: Zxid) -> Option<Zxid> {
 
 /// An iterator over the log entries after one zxid, up to and including another. Holds one entry in memory at a time.
 #[derive(Debug)]
-pub struct LogRange {
+pub struct LogRangeIterator {
     log: LogIterator,
-    boundaries: GapBoundaries,
+    snapshot_zxids: SnapshotZxids,
     pending: Option<(Zxid, Bytes)>,
     is_start_known: bool,
     last: Zxid,
@@ -208,17 +210,17 @@ pub fn log_range(
     after: Zxid,
     through: Zxid,
     max_entry_bytes: usize,
-) -> Result<LogRange, Error> {
-    let boundaries = GapBoundaries::read(disk.as_ref(), snap_dir)?;
+) -> Result<LogRangeIterator, Error> {
+    let snapshot_zxids = SnapshotZxids::read(disk.as_ref(), snap_dir)?;
     let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
     let first = log.next_entry()?;
     let is_start_known =
         first.as_ref().is_some_and(|first| first.zxid == after || predecessor(first.zxid) == Some(after));
     let pending = first.filter(|first| first.zxid != after).map(|first| (first.zxid, first.bytes));
-    Ok(LogRange { log, boundaries, pending, is_start_known, last: after, through })
+    Ok(LogRangeIterator { log, snapshot_zxids, pending, is_start_known, last: after, through })
 }
 
-impl LogRange {
+impl LogRangeIterator {
     /// Returns whether the start zxid `after` belongs to this log's history: it is either logged or the direct
     /// predecessor of the first entry found.
     pub fn is_start_known(&self) -> bool {
@@ -229,8 +231,8 @@ impl LogRange {
     ///
     /// # Errors
     /// Returns [`Error::NotLogged`] at a gap, if the log ends before the range does, or immediately if
-    /// [`LogRange::is_start_known`] is false. The entries returned earlier are correct but incomplete. Also returns
-    /// [`Error::Corrupt`] or [`Error::Io`].
+    /// [`LogRangeIterator::is_start_known`] is false. The entries returned earlier are correct but incomplete. Also
+    /// returns [`Error::Corrupt`] or [`Error::Io`].
     pub fn next_entry(&mut self) -> Result<Option<(Zxid, Bytes)>, Error> {
         if self.last >= self.through {
             return Ok(None);
@@ -241,7 +243,7 @@ impl LogRange {
             None => self.log.next_entry()?.map(|entry| (entry.zxid, entry.bytes)),
         };
         match next {
-            Some((zxid, bytes)) if zxid <= self.through && self.boundaries.is_contiguous(self.last, zxid) => {
+            Some((zxid, bytes)) if zxid <= self.through && self.snapshot_zxids.is_contiguous(self.last, zxid) => {
                 self.last = zxid;
                 Ok(Some((zxid, bytes)))
             }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::storage::{LogOptions, MemDisk, TxnLog};
+use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
 use crate::wire::jute::Encode;
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
@@ -19,7 +19,7 @@ fn disk_with(logs: &[&[Zxid]], snapshots: &[Zxid]) -> (MemDisk, Arc<dyn Disk>) {
     }
     let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     for zxids in logs {
-        let options = LogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: LIMIT };
+        let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: LIMIT };
         let mut log = TxnLog::open(disk.clone(), LOG, options);
         zxids.iter().for_each(|zxid| log.append(*zxid, &entry(*zxid)).unwrap());
         log.sync().unwrap();
@@ -37,7 +37,7 @@ fn zxids_in_epoch(epoch: u32, counters: std::ops::RangeInclusive<u32>) -> Vec<Zx
     counters.map(|counter| Zxid::new(epoch, counter)).collect()
 }
 
-/// Returns `RecentEntries::before` and the zxids of the entries.
+/// Returns `RecentLogEntries::before` and the zxids of the entries.
 fn recent(disk: &Arc<dyn Disk>, through: Zxid, max_entries: usize, max_bytes: usize) -> (Zxid, Vec<Zxid>) {
     let (snap, log) = (Path::new(SNAP), Path::new(LOG));
     let found = recent_entries(disk, snap, log, through, max_entries, max_bytes, LIMIT).unwrap();
@@ -171,7 +171,7 @@ fn range_returns_all_entries_or_fails() {
     // The direct predecessor of the first logged zxid is a known start. An earlier zxid is not.
     assert_eq!(range(&disk, Zxid::new(1, 4), last), (true, both.clone(), true));
     assert_eq!(range(&disk, Zxid::new(1, 3), last), (false, vec![], false));
-    // A zxid from a divergent history.
+    // A zxid from a divergent history is not a known start.
     assert_eq!(range(&disk, Zxid::new(1, 9), last), (false, vec![], false));
     assert_eq!(range(&disk, first, Zxid::new(2, 9)), (true, both[1..].to_vec(), false));
     let (_, gap) = disk_with(&[&old, &new], &[Zxid::new(2, 0)]);

@@ -24,41 +24,41 @@ pub(super) fn write_body(
     with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
     mut write: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let mut piece = BytesMut::new();
-    let mut walk = next_batch(cursor, batch_nodes, with_tree, &mut piece)?;
-    write(&encode_sessions_and_acls(cursor, sessions, walk))?;
-    while walk == SnapshotProgress::More {
-        write(&piece)?;
-        piece.clear();
-        walk = next_batch(cursor, batch_nodes, with_tree, &mut piece)?;
+    let mut chunk = BytesMut::new();
+    let mut progress = next_batch(cursor, batch_nodes, with_tree, &mut chunk)?;
+    write(&encode_sessions_and_acls(cursor, sessions, progress))?;
+    while progress == SnapshotProgress::More {
+        write(&chunk)?;
+        chunk.clear();
+        progress = next_batch(cursor, batch_nodes, with_tree, &mut chunk)?;
     }
-    piece.put_str(END_MARKER);
-    write(&piece)
+    chunk.put_str(END_MARKER);
+    write(&chunk)
 }
 
 fn next_batch(
     cursor: &mut SnapshotCursor,
     batch_nodes: usize,
     with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
-    piece: &mut BytesMut,
+    chunk: &mut BytesMut,
 ) -> Result<SnapshotProgress, Error> {
-    let mut walk = SnapshotProgress::TreeReplaced;
+    let mut progress = SnapshotProgress::TreeReplaced;
     with_tree(&mut |tree| {
-        walk = cursor.next_batch(tree, batch_nodes.max(1), |node| {
-            encode_node(&node, piece);
-            piece.len() < BATCH_BYTES
+        progress = cursor.next_batch(tree, batch_nodes.max(1), |node| {
+            encode_node(&node, chunk);
+            chunk.len() < BATCH_BYTES
         });
     });
-    match walk {
+    match progress {
         SnapshotProgress::TreeReplaced => Err(Error::TreeReplaced),
-        SnapshotProgress::More | SnapshotProgress::Done => Ok(walk),
+        SnapshotProgress::More | SnapshotProgress::Done => Ok(progress),
     }
 }
 
 fn encode_sessions_and_acls(
     cursor: &SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
-    walk: SnapshotProgress,
+    progress: SnapshotProgress,
 ) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_int(sessions.len() as i32);
@@ -69,7 +69,7 @@ fn encode_sessions_and_acls(
     // A znode may have an ACL created after the table was captured. Add a deny-all ACL for such znodes, unless the
     // first batch finished the walk without finding one.
     let placeholder =
-        (walk == SnapshotProgress::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
+        (progress == SnapshotProgress::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
     out.put_int((cursor.acls().len() + usize::from(placeholder.is_some())) as i32);
     for (key, acl) in cursor.acls() {
         put_acl(key, acl, &mut out);

@@ -5,12 +5,12 @@ use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
 
-use super::items::{BodyDecoder, SnapshotItem, to_storage_error};
+use super::items::{SnapshotBodyDecoder, SnapshotItem, to_storage_error};
 use super::reader::{SnapshotDigest, SnapshotReader};
-use crate::state::tree::{DataTree, LoadError, TreeLoader};
+use crate::state::tree::{DataTree, TreeLoadError, TreeLoader};
 use crate::storage::compression::Compression;
 use crate::storage::read_ahead::{BATCH_BYTES, read_ahead};
-use crate::storage::stream_decoder::{ExactSource, StreamDecoder};
+use crate::storage::stream_decoder::{StreamDecoder, UnbufferedSource};
 use crate::storage::{Disk, Error, SnapshotFile};
 use crate::wire::Zxid;
 
@@ -64,14 +64,14 @@ pub(in crate::storage) fn detect_compression(disk: &dyn Disk, path: &Path) -> Re
 /// Returns [`Error::Corrupt`] or [`Error::Io`]. For a compressed file, error offsets refer to the uncompressed data.
 pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<SnapshotImage, Error> {
     let mut reader = SnapshotReader::open(disk, file, max_length)?;
-    let mut builder = ImageBuilder::new(seed);
-    let consume = |batch: &ItemBatch| {
+    let mut builder = SnapshotImageBuilder::new(seed);
+    let consume = |batch: &SnapshotItemBatch| {
         batch.items.iter().try_for_each(|(item, data, offset)| {
             let added = builder.add(item, data.clone().map(|data| &batch.data[data]));
             added.map_err(|error| Error::corrupt(&file.path, *offset, error.to_string()))
         })
     };
-    read_ahead(&file.path, |batch: &mut ItemBatch| batch.read(&mut reader), consume)?;
+    read_ahead(&file.path, |batch: &mut SnapshotItemBatch| batch.read(&mut reader), consume)?;
     let image = builder.finish(file.zxid, reader.digest());
     image.map_err(|error| Error::corrupt(&file.path, reader.offset(), error.to_string()))
 }
@@ -85,8 +85,8 @@ pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) 
 /// Returns [`Error::Corrupt`] with an offset into the stream, or [`Error::Io`].
 pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) -> Result<SnapshotImage, Error> {
     let stream = Path::new("the leader's snapshot");
-    let mut input = StreamDecoder::new(ExactSource::new(reader), max_length);
-    let (mut body, mut builder) = (BodyDecoder::new(), ImageBuilder::new(seed));
+    let mut input = StreamDecoder::new(UnbufferedSource::new(reader), max_length);
+    let (mut body, mut builder) = (SnapshotBodyDecoder::new(), SnapshotImageBuilder::new(seed));
     while let Some(item) = body.next(&mut input).map_err(|failure| to_storage_error(failure, stream))? {
         let added = builder.add(&item, body.data());
         added.map_err(|error| Error::corrupt(stream, input.offset(), error.to_string()))?;
@@ -96,12 +96,12 @@ pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) 
 
 /// A batch of decoded snapshot items, each with the range of its bytes in `data` and its end offset in the file.
 #[derive(Default)]
-struct ItemBatch {
+struct SnapshotItemBatch {
     items: Vec<(SnapshotItem, Option<Range<usize>>, u64)>,
     data: Vec<u8>,
 }
 
-impl ItemBatch {
+impl SnapshotItemBatch {
     /// Replaces the batch with the next items from `reader`. Returns false at the end of the file.
     fn read(&mut self, reader: &mut SnapshotReader) -> Result<bool, Error> {
         self.items.clear();
@@ -118,18 +118,18 @@ impl ItemBatch {
 }
 
 /// Builds a `SnapshotImage` from snapshot items.
-struct ImageBuilder {
+struct SnapshotImageBuilder {
     loader: TreeLoader,
     sessions: BTreeMap<i64, i32>,
     max_node_zxid: Zxid,
 }
 
-impl ImageBuilder {
+impl SnapshotImageBuilder {
     fn new(seed: u64) -> Self {
-        ImageBuilder { loader: TreeLoader::new(seed), sessions: BTreeMap::new(), max_node_zxid: Zxid::ZERO }
+        SnapshotImageBuilder { loader: TreeLoader::new(seed), sessions: BTreeMap::new(), max_node_zxid: Zxid::ZERO }
     }
 
-    fn add(&mut self, item: &SnapshotItem, data: Option<&[u8]>) -> Result<(), LoadError> {
+    fn add(&mut self, item: &SnapshotItem, data: Option<&[u8]>) -> Result<(), TreeLoadError> {
         match item {
             SnapshotItem::Session { id, timeout_ms } => {
                 self.sessions.insert(*id, *timeout_ms);
@@ -143,7 +143,7 @@ impl ImageBuilder {
         Ok(())
     }
 
-    fn finish(self, zxid: Zxid, digest: Option<SnapshotDigest>) -> Result<SnapshotImage, LoadError> {
+    fn finish(self, zxid: Zxid, digest: Option<SnapshotDigest>) -> Result<SnapshotImage, TreeLoadError> {
         Ok(SnapshotImage {
             tree: self.loader.finish(zxid)?,
             sessions: self.sessions,

@@ -37,24 +37,29 @@ pub enum SnapshotItem {
 }
 
 /// An incremental decoder for the snapshot body.
-pub(super) struct BodyDecoder {
-    section: BodySection,
+pub(super) struct SnapshotBodyDecoder {
+    section: SnapshotSection,
     path: Vec<u8>,
     data: Vec<u8>,
     has_data: bool,
 }
 
 /// The section of the snapshot body being decoded, with the number of remaining items once the count has been read.
-enum BodySection {
+enum SnapshotSection {
     Sessions(Option<i32>),
     Acls(Option<i32>),
     Nodes,
     End,
 }
 
-impl BodyDecoder {
+impl SnapshotBodyDecoder {
     pub(super) fn new() -> Self {
-        BodyDecoder { section: BodySection::Sessions(None), path: Vec::new(), data: Vec::new(), has_data: false }
+        SnapshotBodyDecoder {
+            section: SnapshotSection::Sessions(None),
+            path: Vec::new(),
+            data: Vec::new(),
+            has_data: false,
+        }
     }
 
     /// Returns the data of the last znode read, or `None` if it is null.
@@ -69,22 +74,24 @@ impl BodyDecoder {
     ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
         loop {
             match &mut self.section {
-                BodySection::Sessions(left @ None) | BodySection::Acls(left @ None) => *left = Some(input.count()?),
-                BodySection::Sessions(Some(0)) => self.section = BodySection::Acls(None),
-                BodySection::Acls(Some(0)) => self.section = BodySection::Nodes,
-                BodySection::Sessions(Some(left)) => {
+                SnapshotSection::Sessions(left @ None) | SnapshotSection::Acls(left @ None) => {
+                    *left = Some(input.count()?);
+                }
+                SnapshotSection::Sessions(Some(0)) => self.section = SnapshotSection::Acls(None),
+                SnapshotSection::Acls(Some(0)) => self.section = SnapshotSection::Nodes,
+                SnapshotSection::Sessions(Some(left)) => {
                     *left -= 1;
                     return Ok(Some(SnapshotItem::Session { id: input.long()?, timeout_ms: input.int()? }));
                 }
-                BodySection::Acls(Some(left)) => {
+                SnapshotSection::Acls(Some(left)) => {
                     *left -= 1;
                     return Ok(Some(SnapshotItem::Acl { key: input.long()?, acl: input.acl()? }));
                 }
-                BodySection::Nodes => match self.node(input)? {
+                SnapshotSection::Nodes => match self.node(input)? {
                     Some(node) => return Ok(Some(node)),
-                    None => self.section = BodySection::End,
+                    None => self.section = SnapshotSection::End,
                 },
-                BodySection::End => return Ok(None),
+                SnapshotSection::End => return Ok(None),
             }
         }
     }

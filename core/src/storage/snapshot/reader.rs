@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use bytes::Bytes;
 
 use super::body::END_MARKER;
-use super::items::{BodyDecoder, SnapshotItem, to_storage_error};
+use super::items::{SnapshotBodyDecoder, SnapshotItem, to_storage_error};
 use crate::storage::stream_decoder::{BufferedSource, ChecksumSource, StreamDecodeError, StreamDecoder};
 use crate::storage::{Disk, Error, SnapshotFile, checksum};
 use crate::wire::Zxid;
-use crate::wire::jute::Reader;
+use crate::wire::jute::JuteReader;
 use crate::wire::persistence::{FORMAT_VERSION, SNAPSHOT_MAGIC};
 use crate::wire::txn::DIGEST_VERSION;
 
@@ -32,7 +32,7 @@ pub struct SnapshotDigest {
 /// then.
 pub struct SnapshotReader {
     input: StreamDecoder<BufferedSource<BufReader<Box<dyn Read + Send>>>>,
-    body: BodyDecoder,
+    body: SnapshotBodyDecoder,
     path: PathBuf,
     digest: Option<SnapshotDigest>,
     at_end: bool,
@@ -52,7 +52,7 @@ impl SnapshotReader {
         }
         let mut input = StreamDecoder::new(BufferedSource::new(reader), max_length);
         read_header(&mut input).map_err(|failure| to_storage_error(failure, &path))?;
-        Ok(SnapshotReader { input, body: BodyDecoder::new(), path, digest: None, at_end: false })
+        Ok(SnapshotReader { input, body: SnapshotBodyDecoder::new(), path, digest: None, at_end: false })
     }
 
     /// Returns the next item, or `None` at the end of the file once the checksums have been verified.
@@ -127,7 +127,7 @@ fn read_trailer<S: ChecksumSource>(input: &mut StreamDecoder<S>) -> Result<Optio
     const MAX_TRAILER_BYTES: u64 = 4096;
     let (start, adler) = (input.offset(), input.adler());
     let bytes = Bytes::from(input.rest(MAX_TRAILER_BYTES)?);
-    let mut tail = TrailerReader { reader: Reader::new(&bytes), bytes: &bytes, adler };
+    let mut tail = SnapshotTrailerReader { reader: JuteReader::new(&bytes), bytes: &bytes, adler };
     let mut digest = None;
     let read = match bytes.len() {
         0 => Ok(()),
@@ -145,13 +145,13 @@ fn read_trailer<S: ChecksumSource>(input: &mut StreamDecoder<S>) -> Result<Optio
     }
 }
 
-struct TrailerReader<'a> {
-    reader: Reader<'a>,
+struct SnapshotTrailerReader<'a> {
+    reader: JuteReader<'a>,
     bytes: &'a Bytes,
     adler: simd_adler32::Adler32,
 }
 
-impl TrailerReader<'_> {
+impl SnapshotTrailerReader<'_> {
     fn digest(&mut self) -> Result<Option<SnapshotDigest>, String> {
         let zxid = Zxid(self.long()?);
         let version = self.int()?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::image::{SnapshotImage, read_stream};
 use super::write::ChecksumWriter;
-use crate::storage::disk::DiskWriter;
+use crate::storage::disk::WritableFile;
 use crate::storage::{Disk, Error};
 use crate::wire::Zxid;
 use crate::wire::jute::Encode;
@@ -33,7 +33,7 @@ pub(in crate::storage) fn save_stream(
 }
 
 fn copy(
-    file: &mut dyn DiskWriter,
+    file: &mut dyn WritableFile,
     path: &Path,
     reader: &mut dyn Read,
     read: impl FnOnce(&mut TeeReader<'_, '_>) -> Result<SnapshotImage, Error>,

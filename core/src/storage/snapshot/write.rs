@@ -10,7 +10,7 @@ use simd_adler32::Adler32;
 use super::body::{END_MARKER, write_body};
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage::compression::{CompressingWriter, Compression};
-use crate::storage::disk::{self, DiskWriter};
+use crate::storage::disk::{self, WritableFile};
 use crate::storage::{Disk, Error, checksum, file_names};
 use crate::wire::Zxid;
 use crate::wire::jute::{Encode, JuteWrite};
@@ -159,7 +159,7 @@ pub(super) struct ChecksumWriter<'a> {
 /// A file writer that counts bytes and fsyncs periodically. Otherwise a transaction log fsync, which clients wait for,
 /// could stall behind all the dirty pages of a large snapshot.
 struct PeriodicSyncWriter<'a> {
-    out: &'a mut dyn DiskWriter,
+    out: &'a mut dyn WritableFile,
     bytes: u64,
     unsynced: usize,
 }
@@ -170,7 +170,7 @@ const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
 impl<'a> ChecksumWriter<'a> {
-    pub(super) fn new(file: &'a mut dyn DiskWriter, path: &'a Path, compression: Option<Compression>) -> Self {
+    pub(super) fn new(file: &'a mut dyn WritableFile, path: &'a Path, compression: Option<Compression>) -> Self {
         let out = CompressingWriter::new(compression, PeriodicSyncWriter { out: file, bytes: 0, unsynced: 0 });
         ChecksumWriter { out, path, buffer: BytesMut::with_capacity(BUFFER_BYTES), adler: Adler32::new() }
     }
@@ -229,12 +229,12 @@ mod tests {
 
     /// A fake file that tracks the current and the maximum number of unsynced bytes.
     #[derive(Debug, Default)]
-    struct UnsyncedCounter {
+    struct FsyncTrackingFile {
         now: usize,
         max: usize,
     }
 
-    impl DiskWriter for UnsyncedCounter {
+    impl WritableFile for FsyncTrackingFile {
         fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
             self.now += bytes.len();
             self.max = self.max.max(self.now);
@@ -255,7 +255,7 @@ mod tests {
     /// to 250 ms.
     #[test]
     fn large_snapshot_is_fsynced_incrementally() {
-        let mut file = UnsyncedCounter::default();
+        let mut file = FsyncTrackingFile::default();
         let mut out = ChecksumWriter::new(&mut file, Path::new("/snapshot.1"), None);
         for _ in 0..1000 {
             out.write(&[1; 10_000]).unwrap();

@@ -1,12 +1,12 @@
 //! Writes the transaction log. Entries are opaque bytes. They are buffered, and each sync makes the whole batch durable
-//! with one write and one `fdatasync`.
+//! with one write and one `fdatasync`. `forceSync=no` skips the `fdatasync`, so a power failure can lose the batch.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::BytesMut;
 
-use super::disk::{self, DiskWriter};
+use super::disk::{self, WritableFile};
 use super::log_format::{RECORD_END, header};
 use super::log_reader::LogReader;
 use super::{DEFAULT_MAX_ENTRY_BYTES, Disk, Error, checksum, file_names};
@@ -21,7 +21,7 @@ const PREALLOC_MARGIN_BYTES: u64 = 4096;
 
 /// Options for writing the transaction log.
 #[derive(Debug, Clone)]
-pub struct LogOptions {
+pub struct TxnLogOptions {
     /// Number of bytes by which a log file is extended at a time, as a sparse region (`preAllocSize`). 0 disables
     /// preallocation.
     pub pre_alloc_bytes: u64,
@@ -31,10 +31,10 @@ pub struct LogOptions {
     pub max_entry_bytes: usize,
 }
 
-impl Default for LogOptions {
+impl Default for TxnLogOptions {
     /// Returns the defaults: 64 MiB of preallocation, fsync enabled, and entries of up to `DEFAULT_MAX_ENTRY_BYTES`.
     fn default() -> Self {
-        LogOptions { pre_alloc_bytes: 64 << 20, force_sync: true, max_entry_bytes: DEFAULT_MAX_ENTRY_BYTES }
+        TxnLogOptions { pre_alloc_bytes: 64 << 20, force_sync: true, max_entry_bytes: DEFAULT_MAX_ENTRY_BYTES }
     }
 }
 
@@ -45,7 +45,7 @@ impl Default for LogOptions {
 pub struct TxnLog {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    options: LogOptions,
+    options: TxnLogOptions,
     file: Option<OpenLogFile>,
     /// Encoded records that have not been written yet.
     buffer: BytesMut,
@@ -58,7 +58,7 @@ pub struct TxnLog {
 
 #[derive(Debug)]
 struct OpenLogFile {
-    writer: Box<dyn DiskWriter>,
+    writer: Box<dyn WritableFile>,
     path: PathBuf,
     /// Number of bytes written.
     position: u64,
@@ -68,7 +68,7 @@ struct OpenLogFile {
 
 impl TxnLog {
     /// Creates a writer for the log in `dir`, which must exist. No file is opened until the first sync.
-    pub fn open(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, options: LogOptions) -> Self {
+    pub fn open(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, options: TxnLogOptions) -> Self {
         TxnLog {
             disk,
             dir: dir.into(),
@@ -83,7 +83,7 @@ impl TxnLog {
     }
 
     /// Like [`TxnLog::open`], for a directory whose state ends at `last`. Only later zxids can be appended.
-    pub(super) fn open_after(disk: Arc<dyn Disk>, dir: PathBuf, options: LogOptions, last: Zxid) -> Self {
+    pub(super) fn open_after(disk: Arc<dyn Disk>, dir: PathBuf, options: TxnLogOptions, last: Zxid) -> Self {
         TxnLog { last_appended: last, durable: last, ..TxnLog::open(disk, dir, options) }
     }
 
@@ -114,11 +114,12 @@ impl TxnLog {
         Ok(())
     }
 
-    /// Makes all appended transactions durable and returns the last durable zxid.
+    /// Writes all appended transactions, fsyncs them unless `force_sync` is off, and returns the last zxid written.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the write or the fsync fails. The log is then stopped permanently, because the contents
-    /// of the file are unknown.
+    /// of the file are unknown. Also fails if the log is already stopped, or if a new file would overwrite one that
+    /// contains transactions.
     pub fn sync(&mut self) -> Result<Zxid, Error> {
         self.check_running()?;
         if let Some(first) = self.first_buffered {
@@ -185,7 +186,8 @@ impl TxnLog {
         Ok(())
     }
 
-    /// Returns the last zxid that this instance has made durable, or zero before the first sync.
+    /// Returns the last zxid that this instance has made durable. Before the first sync, this is zero or the zxid
+    /// passed to `open_after`.
     pub fn durable(&self) -> Zxid {
         self.durable
     }

@@ -7,15 +7,15 @@ use crate::storage::{LogIterator, MemDisk};
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
 const DIR: &str = "/log";
-const OPTIONS: LogOptions = LogOptions { pre_alloc_bytes: 8192, force_sync: true, max_entry_bytes: 4096 };
+const OPTIONS: TxnLogOptions = TxnLogOptions { pre_alloc_bytes: 8192, force_sync: true, max_entry_bytes: 4096 };
 
-struct Fixture {
+struct TestTxnLog {
     mem: MemDisk,
     disk: Arc<dyn Disk>,
     log: TxnLog,
 }
 
-impl Fixture {
+impl TestTxnLog {
     fn new() -> Self {
         Self::on(MemDisk::new())
     }
@@ -23,7 +23,7 @@ impl Fixture {
     fn on(mem: MemDisk) -> Self {
         mem.create_dir_all(Path::new(DIR)).unwrap();
         let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-        Fixture { log: TxnLog::open(disk.clone(), DIR, OPTIONS), disk, mem }
+        TestTxnLog { log: TxnLog::open(disk.clone(), DIR, OPTIONS), disk, mem }
     }
 
     fn log(&mut self, zxids: std::ops::RangeInclusive<i64>) {
@@ -56,7 +56,7 @@ fn entry(zxid: i64) -> bytes::Bytes {
 
 #[test]
 fn only_synced_transactions_survive_a_worst_case_crash() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=3);
     fixture.log.append(Zxid(4), &entry(4)).unwrap();
     assert_eq!(fixture.log.durable(), Zxid(3));
@@ -68,7 +68,7 @@ fn only_synced_transactions_survive_a_worst_case_crash() {
 
 #[test]
 fn one_sync_is_one_fsync_for_any_batch_size() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=1);
     let before = fixture.mem.sync_count();
     fixture.log(2..=50);
@@ -79,25 +79,25 @@ fn one_sync_is_one_fsync_for_any_batch_size() {
 
 #[test]
 fn roll_starts_a_file_named_after_its_first_zxid() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=15);
-    assert_eq!(fixture.disk.len(&Fixture::path("log.1")).unwrap(), 8192);
+    assert_eq!(fixture.disk.len(&TestTxnLog::path("log.1")).unwrap(), 8192);
     fixture.log.roll().unwrap();
     fixture.log(16..=17);
     assert_eq!(fixture.disk.list(Path::new(DIR)).unwrap(), ["log.1", "log.10"]);
     let used = (FILE_HEADER_BYTES + 15 * (RECORD_HEADER_BYTES + entry(1).len() + 1)) as u64;
-    assert_eq!(fixture.disk.len(&Fixture::path("log.1")).unwrap(), used, "a roll trims the zeros");
+    assert_eq!(fixture.disk.len(&TestTxnLog::path("log.1")).unwrap(), used, "a roll trims the zeros");
     assert_eq!(fixture.read(10).unwrap(), (10..=17).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=2);
-    let mut fixture = Fixture::on(fixture.mem);
+    let mut fixture = TestTxnLog::on(fixture.mem);
     fixture.log(3..=3);
     assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
-    let mut fixture = Fixture::on(fixture.mem);
+    let mut fixture = TestTxnLog::on(fixture.mem);
     fixture.log.append(Zxid(3), &entry(3)).unwrap();
     assert!(matches!(fixture.log.sync(), Err(Error::AlreadyLogged { .. })));
     assert!(matches!(fixture.log.sync(), Err(Error::Stopped)));
@@ -107,8 +107,8 @@ fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
 fn file_torn_before_its_first_record_is_overwritten() {
     for bytes in [&b""[..], b"ZKLG", &[0; 40], b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0\0\0"] {
         let mem = MemDisk::new();
-        mem.insert_file(&Fixture::path("log.1"), bytes);
-        let mut fixture = Fixture::on(mem);
+        mem.insert_file(&TestTxnLog::path("log.1"), bytes);
+        let mut fixture = TestTxnLog::on(mem);
         assert_eq!(fixture.read(1).unwrap(), [] as [i64; 0], "{bytes:?}");
         fixture.log(1..=2);
         assert_eq!(fixture.read(1).unwrap(), [1, 2], "{bytes:?}");
@@ -117,7 +117,7 @@ fn file_torn_before_its_first_record_is_overwritten() {
 
 #[test]
 fn out_of_order_and_oversized_entries_are_rejected() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=5);
     let again = fixture.log.append(Zxid(5), &entry(5));
     assert!(matches!(again, Err(Error::OutOfOrder { last: Zxid(5), .. })));
@@ -131,7 +131,7 @@ fn out_of_order_and_oversized_entries_are_rejected() {
 fn failed_write_or_fsync_stops_the_log_permanently() {
     // The first sync has five steps that can fail: create, preallocate, write, fsync, and fsync of the directory.
     for failing in 0..5 {
-        let mut fixture = Fixture::new();
+        let mut fixture = TestTxnLog::new();
         fixture.mem.fail_after(failing, std::io::ErrorKind::StorageFull);
         fixture.log.append(Zxid(1), &entry(1)).unwrap();
         let error = fixture.log.sync().unwrap_err();
@@ -149,7 +149,7 @@ fn failed_write_or_fsync_stops_the_log_permanently() {
 #[test]
 fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
     for to in 0..=9 {
-        let mut fixture = Fixture::new();
+        let mut fixture = TestTxnLog::new();
         fixture.log(1..=4);
         fixture.log.roll().unwrap();
         fixture.log(5..=6);
@@ -158,7 +158,7 @@ fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
         fixture.log.truncate(Zxid(to)).unwrap();
         fixture.mem.crash(|_| 0);
         assert_eq!(fixture.read(1).unwrap(), (1..=to).collect::<Vec<_>>(), "to {to}");
-        let mut fixture = Fixture::on(fixture.mem);
+        let mut fixture = TestTxnLog::on(fixture.mem);
         fixture.log.append(Zxid(to + 1), &entry(to + 1)).unwrap();
         fixture.log.sync().unwrap();
         assert_eq!(fixture.read(1).unwrap(), (1..=to + 1).collect::<Vec<_>>(), "to {to}");
@@ -170,7 +170,7 @@ fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
 #[test]
 fn truncation_keeps_unsynced_transactions_up_to_its_zxid() {
     for synced in 0..=5 {
-        let mut fixture = Fixture::new();
+        let mut fixture = TestTxnLog::new();
         if synced > 0 {
             fixture.log(1..=synced);
         }
@@ -190,7 +190,7 @@ fn truncation_keeps_unsynced_transactions_up_to_its_zxid() {
 fn failed_truncation_stops_the_log_permanently() {
     let mut failures = 0;
     for failing in 0.. {
-        let mut fixture = Fixture::new();
+        let mut fixture = TestTxnLog::new();
         fixture.log(1..=4);
         fixture.log.roll().unwrap();
         fixture.log(5..=6);
@@ -214,14 +214,14 @@ fn failed_truncation_stops_the_log_permanently() {
 /// Regression test: truncation also read the record after the target zxid, and failed if that record was corrupt.
 #[test]
 fn truncation_ignores_corruption_after_its_zxid() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTxnLog::new();
     fixture.log(1..=5);
-    let mut bytes = fixture.mem.contents(&Fixture::path("log.1")).unwrap();
+    let mut bytes = fixture.mem.contents(&TestTxnLog::path("log.1")).unwrap();
     let fourth = FILE_HEADER_BYTES + 3 * (RECORD_HEADER_BYTES + entry(1).len() + 1);
     bytes[fourth + RECORD_HEADER_BYTES] ^= 1;
-    fixture.mem.insert_file(&Fixture::path("log.1"), &bytes);
+    fixture.mem.insert_file(&TestTxnLog::path("log.1"), &bytes);
     assert!(fixture.read(1).unwrap_err().is_corruption());
-    let mut fixture = Fixture::on(fixture.mem);
+    let mut fixture = TestTxnLog::on(fixture.mem);
     fixture.log.truncate(Zxid(3)).unwrap();
     assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
 }
@@ -229,7 +229,7 @@ fn truncation_ignores_corruption_after_its_zxid() {
 #[test]
 fn crash_during_truncation_leaves_no_gap() {
     for failing in 0..8 {
-        let mut fixture = Fixture::new();
+        let mut fixture = TestTxnLog::new();
         for zxid in 1..=4 {
             fixture.log(zxid..=zxid);
             fixture.log.roll().unwrap();
@@ -246,7 +246,7 @@ fn crash_during_truncation_leaves_no_gap() {
 fn without_force_sync_nothing_is_synced() {
     let mem = MemDisk::new();
     mem.create_dir_all(Path::new(DIR)).unwrap();
-    let options = LogOptions { force_sync: false, ..OPTIONS };
+    let options = TxnLogOptions { force_sync: false, ..OPTIONS };
     let mut log = TxnLog::open(Arc::new(mem.clone()), DIR, options);
     log.append(Zxid(1), &entry(1)).unwrap();
     log.sync().unwrap();

@@ -15,17 +15,17 @@ pub use validation::InvalidEnsemble;
 
 /// An ensemble configuration: its members and its quorum rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ensemble {
+pub struct EnsembleConfig {
     /// All participants and observers, keyed by server id.
-    pub members: BTreeMap<i64, Member>,
+    pub members: BTreeMap<i64, ConfiguredMember>,
     /// Groups and weights for hierarchical quorums. If `None`, a quorum is a simple majority of the participants.
-    pub hierarchy: Option<Hierarchy>,
+    pub hierarchy: Option<QuorumHierarchy>,
     /// The configuration version, which is the zxid that established it. It is 0 for a static configuration in
     /// `zoo.cfg`.
     pub version: i64,
 }
 
-impl Ensemble {
+impl EnsembleConfig {
     /// Parses the data of `/zookeeper/config`. Returns `None` if it is invalid or lists no members.
     pub fn from_config_data(text: &[u8]) -> Option<Self> {
         let listed: Self = std::str::from_utf8(text).ok()?.parse().ok()?;
@@ -34,7 +34,7 @@ impl Ensemble {
 
     /// Returns the number of voting members.
     pub fn participant_count(&self) -> usize {
-        self.members.values().filter(|member| member.role == Role::Participant).count()
+        self.members.values().filter(|member| member.role == MemberRole::Participant).count()
     }
 
     /// Returns the number of non-voting members.
@@ -72,11 +72,11 @@ impl Ensemble {
 
 /// Parses the text of `/zookeeper/config`: one line per member, group and weight, and `version=` with a hexadecimal
 /// number. The version defaults to 0.
-impl FromStr for Ensemble {
+impl FromStr for EnsembleConfig {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut ensemble = Ensemble::default();
+        let mut ensemble = EnsembleConfig::default();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (key, value) = line.split_once('=').ok_or_else(|| format!("key=value instead of `{line}`"))?;
             if key == "version" {
@@ -91,12 +91,12 @@ impl FromStr for Ensemble {
 }
 
 /// Formats the text of `/zookeeper/config` as ZooKeeper does, without a newline after the version.
-impl fmt::Display for Ensemble {
+impl fmt::Display for EnsembleConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (id, member) in &self.members {
             writeln!(f, "server.{id}={member}")?;
         }
-        if let Some(Hierarchy { groups, weights }) = &self.hierarchy {
+        if let Some(QuorumHierarchy { groups, weights }) = &self.hierarchy {
             for (id, members) in groups {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 writeln!(f, "group.{id}={}", members.join(":"))?;
@@ -111,11 +111,11 @@ impl fmt::Display for Ensemble {
 
 /// One member of an ensemble, as described by a `server.N` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct ConfiguredMember {
     /// The addresses at which other members reach this member. Never empty.
     pub addresses: Vec<PeerAddress>,
     /// Whether the member is a participant or an observer.
-    pub role: Role,
+    pub role: MemberRole,
     /// The address for client connections, if configured.
     pub client: Option<HostPort>,
     /// The address for TLS client connections, if configured.
@@ -135,7 +135,7 @@ pub struct PeerAddress {
 
 /// Whether an ensemble member is a voting participant or an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum MemberRole {
     /// A member that votes and can become the leader.
     Participant,
     /// A member that replicates the leader's state but does not vote.
@@ -145,7 +145,7 @@ pub enum Role {
 /// Configuration of hierarchical quorums. A quorum needs a majority of the weight within each of a majority of the
 /// groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hierarchy {
+pub struct QuorumHierarchy {
     /// The server ids in each group, keyed by group id.
     pub groups: BTreeMap<i64, Vec<i64>>,
     /// Explicit weights, keyed by server id. Other members have weight 1.
@@ -156,7 +156,7 @@ pub struct Hierarchy {
 const SERVER_SYNTAX: &str =
     "host:quorumPort:electionPort[:participant|:observer][;[clientHost:]clientPort][;[secureHost:]securePort]";
 
-impl FromStr for Member {
+impl FromStr for ConfiguredMember {
     type Err = String;
 
     /// Parses the value of a `server.N` key. The error is a phrase that describes the expected input.
@@ -173,7 +173,7 @@ impl FromStr for Member {
 }
 
 /// Formats the value of a `server.N` key. The role is always included, and multiple addresses are sorted by host.
-impl fmt::Display for Member {
+impl fmt::Display for ConfiguredMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut addresses: Vec<&PeerAddress> = self.addresses.iter().collect();
         addresses.sort_by(|a, b| a.host.cmp(&b.host));
@@ -182,8 +182,8 @@ impl fmt::Display for Member {
             write!(f, "{separator}{}:{election_port}", HostPort { host: host.clone(), port: *quorum_port })?;
         }
         f.write_str(match self.role {
-            Role::Participant => ":participant",
-            Role::Observer => ":observer",
+            MemberRole::Participant => ":participant",
+            MemberRole::Observer => ":observer",
         })?;
         match (&self.client, &self.secure_client) {
             (None, None) => Ok(()),
@@ -194,7 +194,7 @@ impl fmt::Display for Member {
     }
 }
 
-fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, Role), String> {
+fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberRole), String> {
     let parsed = list.split('|').map(|one| peer_address(one.trim())).collect::<Result<Vec<_>, _>>()?;
     let mut roles = parsed.iter().filter_map(|(_, role)| *role);
     let role = roles.next();
@@ -202,18 +202,18 @@ fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, Role), String> {
         return Err("the same role for all addresses of one server".to_owned());
     }
     let addresses = parsed.into_iter().map(|(address, _)| address).collect();
-    Ok((addresses, role.unwrap_or(Role::Participant)))
+    Ok((addresses, role.unwrap_or(MemberRole::Participant)))
 }
 
-fn peer_address(text: &str) -> Result<(PeerAddress, Option<Role>), String> {
+fn peer_address(text: &str) -> Result<(PeerAddress, Option<MemberRole>), String> {
     let (host, rest) = split_host(text).ok_or(SERVER_SYNTAX)?;
     let mut fields = rest.split(':');
     let quorum_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let election_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let role = match fields.next() {
         None => None,
-        Some(role) if role.eq_ignore_ascii_case("participant") => Some(Role::Participant),
-        Some(role) if role.eq_ignore_ascii_case("observer") => Some(Role::Observer),
+        Some(role) if role.eq_ignore_ascii_case("participant") => Some(MemberRole::Participant),
+        Some(role) if role.eq_ignore_ascii_case("observer") => Some(MemberRole::Observer),
         Some(_) => return Err("participant or observer after the ports".to_owned()),
     };
     if fields.next().is_some() {
@@ -268,20 +268,30 @@ mod tests {
 
     #[test]
     fn parses_every_form_of_a_server_line() {
-        let plain = |role| Member { addresses: vec![address("a", 1, 2)], role, client: None, secure_client: None };
+        let plain =
+            |role| ConfiguredMember { addresses: vec![address("a", 1, 2)], role, client: None, secure_client: None };
         let table = [
-            ("a:1:2", plain(Role::Participant)),
-            ("a:1:2:participant", plain(Role::Participant)),
-            ("a:1:2:OBSERVER", plain(Role::Observer)),
-            ("a:1:2;2181", Member { client: Some(client("0.0.0.0", 2181)), ..plain(Role::Participant) }),
-            ("a:1:2:observer;b:2181", Member { client: Some(client("b", 2181)), ..plain(Role::Observer) }),
-            ("a:1:2;;2182", Member { secure_client: Some(client("0.0.0.0", 2182)), ..plain(Role::Participant) }),
+            ("a:1:2", plain(MemberRole::Participant)),
+            ("a:1:2:participant", plain(MemberRole::Participant)),
+            ("a:1:2:OBSERVER", plain(MemberRole::Observer)),
+            (
+                "a:1:2;2181",
+                ConfiguredMember { client: Some(client("0.0.0.0", 2181)), ..plain(MemberRole::Participant) },
+            ),
+            (
+                "a:1:2:observer;b:2181",
+                ConfiguredMember { client: Some(client("b", 2181)), ..plain(MemberRole::Observer) },
+            ),
+            (
+                "a:1:2;;2182",
+                ConfiguredMember { secure_client: Some(client("0.0.0.0", 2182)), ..plain(MemberRole::Participant) },
+            ),
             (
                 "[::1]:1:2|b:3:4;[fe80::2]:5",
-                Member {
+                ConfiguredMember {
                     addresses: vec![address("::1", 1, 2), address("b", 3, 4)],
                     client: Some(client("fe80::2", 5)),
-                    ..plain(Role::Participant)
+                    ..plain(MemberRole::Participant)
                 },
             ),
         ];
@@ -295,7 +305,7 @@ mod tests {
         let bad = ["", "a", "a:1", "a:1:1", ":1:2", "a:1:x", "a:1:70000", "a:1:2:leader", "a:1:2:observer:x"];
         let more_bad = ["a:1:2;1;2;3", "[::1:1:2", "a:1:2:observer|b:1:2:participant", "a:1:2;x", "a:1:2|"];
         for text in bad.into_iter().chain(more_bad) {
-            assert!(text.parse::<Member>().is_err(), "{text}");
+            assert!(text.parse::<ConfiguredMember>().is_err(), "{text}");
         }
     }
 
@@ -303,19 +313,19 @@ mod tests {
     fn config_znode_text_round_trips() {
         let text = "server.1=a:1:2:participant;0.0.0.0:2181\nserver.2=[::1]:3:4|b:1:2:observer\n\
                     group.1=1:2\nweight.1=3\nversion=1000000ab";
-        let ensemble: Ensemble = text.parse().unwrap();
+        let ensemble: EnsembleConfig = text.parse().unwrap();
         assert_eq!((ensemble.version, ensemble.participant_count(), ensemble.observer_count()), (0x1_0000_00ab, 1, 1));
         assert_eq!(ensemble.to_string(), text);
-        assert_eq!("".parse(), Ok(Ensemble::default()));
+        assert_eq!("".parse(), Ok(EnsembleConfig::default()));
         for bad in ["server.1", "server.x=a:1:2", "server.1=a", "weight.1=-1", "version=x", "other.1=2"] {
-            assert!(bad.parse::<Ensemble>().is_err(), "{bad}");
+            assert!(bad.parse::<EnsembleConfig>().is_err(), "{bad}");
         }
     }
 
     proptest! {
         #[test]
         fn never_panics(text in "[a0-9:;|\\[\\]]{0,30}") {
-            let _ = text.parse::<Member>();
+            let _ = text.parse::<ConfiguredMember>();
         }
     }
 }

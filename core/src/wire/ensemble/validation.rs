@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Ensemble, Role};
+use super::{EnsembleConfig, MemberRole};
 use crate::wire::HostPort;
 
 /// The reason why an ensemble configuration is invalid.
@@ -23,7 +23,7 @@ pub enum InvalidEnsemble {
     UnknownServer(i64),
 }
 
-impl Ensemble {
+impl EnsembleConfig {
     /// Returns the first problem in the configuration, or `None` if it is valid. `multi_address` is whether members may
     /// have more than one address.
     pub fn validation_error(&self, multi_address: bool) -> Option<InvalidEnsemble> {
@@ -52,7 +52,7 @@ impl Ensemble {
         let hierarchy = self.hierarchy.as_ref()?;
         for (id, member) in &self.members {
             let groups = hierarchy.groups.values().flatten().filter(|&other| other == id).count();
-            if groups > 1 || (groups == 0 && member.role == Role::Participant) {
+            if groups > 1 || (groups == 0 && member.role == MemberRole::Participant) {
                 return Some(InvalidEnsemble::WrongGroupCount(*id, groups));
             }
         }

@@ -11,7 +11,7 @@ mod writer;
 
 pub use error::DecodeError;
 pub use pack::BytesPacker;
-pub use reader::Reader;
+pub use reader::JuteReader;
 pub use writer::JuteWrite;
 
 use bytes::{Bytes, BytesMut};
@@ -44,14 +44,14 @@ pub trait Decode: Sized {
     ///
     /// # Errors
     /// Returns [`DecodeError`] if the input ends early, or if a length or value is out of range.
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError>;
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError>;
 
     /// Decodes one value from the start of `bytes`. Like ZooKeeper, ignores trailing bytes.
     ///
     /// # Errors
     /// Same as [`Decode::decode`].
     fn from_bytes(bytes: &Bytes) -> Result<Self, DecodeError> {
-        Self::decode(&mut Reader::new(bytes))
+        Self::decode(&mut JuteReader::new(bytes))
     }
 }
 
@@ -62,7 +62,7 @@ impl Encode for bool {
 }
 
 impl Decode for bool {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.bool()
     }
 }
@@ -74,7 +74,7 @@ impl Encode for i32 {
 }
 
 impl Decode for i32 {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.int()
     }
 }
@@ -86,7 +86,7 @@ impl Encode for i64 {
 }
 
 impl Decode for i64 {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.long()
     }
 }
@@ -99,7 +99,7 @@ impl Encode for String {
 
 /// Decodes a required string; null is an error. Use `Option<String>` for a nullable field.
 impl Decode for String {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.string()
     }
 }
@@ -111,7 +111,7 @@ impl Encode for Option<String> {
 }
 
 impl Decode for Option<String> {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         Ok(reader.str()?.map(std::borrow::Cow::into_owned))
     }
 }
@@ -123,7 +123,7 @@ impl Encode for Option<Bytes> {
 }
 
 impl Decode for Option<Bytes> {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.buffer()
     }
 }
@@ -136,7 +136,7 @@ impl<T: Encode> Encode for Vec<T> {
 
 /// Decodes a null vector as an empty one. The client protocol does not distinguish the two.
 impl<T: Decode> Decode for Vec<T> {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         reader.vector(T::decode)
     }
 }
@@ -185,7 +185,7 @@ mod tests {
             data.encode(&mut out);
             longs.encode(&mut out);
             let bytes = out.freeze();
-            let mut reader = Reader::new(&bytes);
+            let mut reader = JuteReader::new(&bytes);
             proptest::prop_assert_eq!(String::decode(&mut reader).unwrap(), text);
             proptest::prop_assert_eq!(Option::<Bytes>::decode(&mut reader).unwrap(), data);
             proptest::prop_assert_eq!(Vec::<i64>::decode(&mut reader).unwrap(), longs);

@@ -8,15 +8,15 @@ use super::DecodeError;
 
 /// A cursor that decodes Jute values from a frame, record or buffer. Decoded buffers are zero-copy slices of the input.
 #[derive(Debug, Clone)]
-pub struct Reader<'a> {
+pub struct JuteReader<'a> {
     input: &'a Bytes,
     position: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> JuteReader<'a> {
     /// Creates a reader positioned at the start of `input`.
     pub fn new(input: &'a Bytes) -> Self {
-        Reader { input, position: 0 }
+        JuteReader { input, position: 0 }
     }
 
     /// Returns the number of unread bytes.

@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 
 use crate::wire::Zxid;
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 
 /// Length of a session password in bytes.
 pub const PASSWORD_LENGTH: usize = 16;
@@ -43,7 +43,7 @@ pub struct ConnectResponse {
     pub read_only: Option<bool>,
 }
 
-/// Omits the password.
+/// Formats the request without the session password.
 impl fmt::Debug for ConnectRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectRequest")
@@ -56,7 +56,7 @@ impl fmt::Debug for ConnectRequest {
     }
 }
 
-/// Omits the password.
+/// Formats the response without the session password.
 impl fmt::Debug for ConnectResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectResponse")
@@ -80,7 +80,7 @@ impl Encode for ConnectRequest {
 }
 
 impl Decode for ConnectRequest {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         Ok(ConnectRequest {
             protocol_version: reader.int()?,
             last_zxid_seen: Zxid::decode(reader)?,
@@ -103,7 +103,7 @@ impl Encode for ConnectResponse {
 }
 
 impl Decode for ConnectResponse {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         Ok(ConnectResponse {
             protocol_version: reader.int()?,
             timeout_ms: reader.int()?,
@@ -120,6 +120,6 @@ fn put_read_only(read_only: Option<bool>, out: &mut BytesMut) {
     }
 }
 
-fn read_only(reader: &mut Reader<'_>) -> Result<Option<bool>, DecodeError> {
+fn read_only(reader: &mut JuteReader<'_>) -> Result<Option<bool>, DecodeError> {
     if reader.remaining() == 0 { Ok(None) } else { reader.bool().map(Some) }
 }

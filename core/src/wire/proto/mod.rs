@@ -14,6 +14,6 @@ pub use multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
 pub use watch::{AddWatchRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent, WatchesRequest};
 pub use znode::{
     Create2Response, CreateRequest, CreateTtlRequest, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly, PathRequest,
-    PathVersion, ReconfigRequest, SetDataRequest, StatResponse,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord, PathRequest,
+    PathVersionRequest, ReconfigRequest, SetDataRequest, StatResponse,
 };

@@ -3,8 +3,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersion, SetDataRequest};
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersionRequest, SetDataRequest};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{OpCode, Stat};
 
 records! {
@@ -28,37 +28,37 @@ pub enum MultiOp {
     Create(
         /// The opcode, which selects one of the three operations.
         OpCode,
-        /// The request record.
+        /// The path, data, ACL and mode of the new znode.
         CreateRequest,
     ),
     /// A `createTTL` operation.
     CreateTtl(
-        /// The request record.
+        /// The path, data, ACL, mode and time to live of the new znode.
         CreateTtlRequest,
     ),
     /// A `delete` operation.
     Delete(
-        /// The request record.
-        PathVersion,
+        /// The path and expected version of the znode to delete.
+        PathVersionRequest,
     ),
     /// A `setData` operation.
     SetData(
-        /// The request record.
+        /// The path, new data and expected version of the znode.
         SetDataRequest,
     ),
     /// A `check` operation, which verifies a znode's version.
     Check(
-        /// The request record.
-        PathVersion,
+        /// The path and expected version of the znode to check.
+        PathVersionRequest,
     ),
     /// A `getData` operation. Its watch flag is ignored.
     GetData(
-        /// The request record.
+        /// The path of the znode to read.
         PathRequest,
     ),
     /// A `getChildren` operation. Its watch flag is ignored.
     GetChildren(
-        /// The request record.
+        /// The path of the znode whose children are listed.
         PathRequest,
     ),
 }
@@ -108,7 +108,7 @@ impl Encode for MultiRequest {
 }
 
 impl Decode for MultiRequest {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let mut ops = Vec::new();
         loop {
             let header = MultiHeader::decode(reader)?;
@@ -120,15 +120,15 @@ impl Decode for MultiRequest {
     }
 }
 
-fn decode_op(code: i32, reader: &mut Reader<'_>) -> Result<MultiOp, DecodeError> {
+fn decode_op(code: i32, reader: &mut JuteReader<'_>) -> Result<MultiOp, DecodeError> {
     Ok(match OpCode::from_i32(code) {
         Some(op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer)) => {
             MultiOp::Create(op, CreateRequest::decode(reader)?)
         }
         Some(OpCode::CreateTtl) => MultiOp::CreateTtl(CreateTtlRequest::decode(reader)?),
-        Some(OpCode::Delete) => MultiOp::Delete(PathVersion::decode(reader)?),
+        Some(OpCode::Delete) => MultiOp::Delete(PathVersionRequest::decode(reader)?),
         Some(OpCode::SetData) => MultiOp::SetData(SetDataRequest::decode(reader)?),
-        Some(OpCode::Check) => MultiOp::Check(PathVersion::decode(reader)?),
+        Some(OpCode::Check) => MultiOp::Check(PathVersionRequest::decode(reader)?),
         Some(OpCode::GetData) => MultiOp::GetData(PathRequest::decode(reader)?),
         Some(OpCode::GetChildren) => MultiOp::GetChildren(PathRequest::decode(reader)?),
         _ => {
@@ -170,7 +170,8 @@ pub enum MultiResult {
     },
     /// The operation failed, or was rolled back or skipped because another operation failed.
     Error {
-        /// The error code: 0 if the operation was rolled back, and `RUNTIMEINCONSISTENCY` if it was skipped.
+        /// The operation's error code. It is 0 if the operation was rolled back, and `RUNTIMEINCONSISTENCY` if it was
+        /// skipped.
         err: i32,
     },
 }
@@ -231,7 +232,7 @@ impl Encode for MultiResult {
 }
 
 impl Decode for MultiResponse {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let mut results = Vec::new();
         loop {
             let header = MultiHeader::decode(reader)?;
@@ -243,7 +244,7 @@ impl Decode for MultiResponse {
     }
 }
 
-fn decode_result(code: i32, reader: &mut Reader<'_>) -> Result<MultiResult, DecodeError> {
+fn decode_result(code: i32, reader: &mut JuteReader<'_>) -> Result<MultiResult, DecodeError> {
     Ok(match OpCode::from_i32(code) {
         Some(OpCode::Create) => MultiResult::Created { path: reader.string()?, stat: None },
         Some(OpCode::Create2) => MultiResult::Created { path: reader.string()?, stat: Some(Stat::decode(reader)?) },

@@ -49,7 +49,7 @@ records! {
 
     /// The record of a watch event.
     pub struct WatcherEvent {
-        /// The code of an [`EventKind`](crate::wire::EventKind).
+        /// The code of a `WatchEventType`.
         pub kind: i32,
         /// The code of a [`KeeperState`](crate::wire::KeeperState).
         pub state: i32,

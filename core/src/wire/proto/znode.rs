@@ -7,7 +7,7 @@ use crate::wire::{Acl, Stat};
 records! {
     /// A record that contains only a path. It is the request of `getACL`, `sync` and `getAllChildrenNumber`, and the
     /// response of `create` and `sync`.
-    pub struct PathOnly {
+    pub struct PathRecord {
         /// Path of the znode.
         pub path: String,
     }
@@ -21,7 +21,7 @@ records! {
     }
 
     /// The request record of `delete`, and of `check` inside a multi.
-    pub struct PathVersion {
+    pub struct PathVersionRequest {
         /// Path of the znode.
         pub path: String,
         /// The expected data version, or -1 to match any version.

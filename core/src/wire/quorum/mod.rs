@@ -12,8 +12,8 @@ mod tests;
 
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
-pub use notification::{MAX_NOTIFICATION_BYTES, Notification, ServerState};
-pub use packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, SessionTouch, kind};
+pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
+pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
 pub use stream::{PacketError, missing_packet_bytes, take_packet};
 
 /// The quorum protocol version that Menagerie implements, and the lowest that it accepts. This version negotiates

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::wire::Zxid;
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 
 /// Maximum size of a notification in bytes, excluding the frame's length prefix.
 pub const MAX_NOTIFICATION_BYTES: usize = 512 * 1024;
@@ -45,7 +45,7 @@ impl ServerState {
 
 /// An election message with the sender's vote and state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Notification {
+pub struct VoteNotification {
     /// The sender's state.
     pub state: ServerState,
     /// Id of the server that the sender votes for or follows, or `i64::MIN` if the sender has no vote.
@@ -62,13 +62,13 @@ pub struct Notification {
     pub config: Bytes,
 }
 
-impl Notification {
+impl VoteNotification {
     /// The format version that Menagerie sends.
     pub const VERSION: i32 = VERSION_WITH_CONFIG;
 }
 
 /// Encodes the notification in the format selected by `version`. Use [`crate::wire::frame`] to add the length prefix.
-impl Encode for Notification {
+impl Encode for VoteNotification {
     fn encode(&self, out: &mut BytesMut) {
         out.put_int(self.state.code());
         out.put_long(self.leader);
@@ -84,8 +84,8 @@ impl Encode for Notification {
 
 /// Decodes all notification formats, recognizing the older ones by their length. On error, drop the message but keep
 /// the connection.
-impl Decode for Notification {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+impl Decode for VoteNotification {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let length = reader.remaining();
         let code = reader.int()?;
         let state = ServerState::from_code(code)
@@ -94,7 +94,7 @@ impl Decode for Notification {
         let peer_epoch = if length == BYTES_WITHOUT_EPOCH { zxid.0 >> 32 } else { reader.long()? };
         let version = if length <= MAX_BYTES_WITHOUT_VERSION { 0 } else { reader.int()?.max(0) };
         let config = if version >= VERSION_WITH_CONFIG { reader.buffer()?.unwrap_or_default() } else { Bytes::new() };
-        Ok(Notification { state, leader, zxid, round, peer_epoch, version, config })
+        Ok(VoteNotification { state, leader, zxid, round, peer_epoch, version, config })
     }
 }
 
@@ -104,8 +104,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn vote(version: i32) -> Notification {
-        Notification {
+    fn vote(version: i32) -> VoteNotification {
+        VoteNotification {
             state: ServerState::Looking,
             leader: 3,
             zxid: Zxid::new(5, 9),
@@ -119,27 +119,27 @@ mod tests {
     #[test]
     fn all_formats_are_recognized_by_length() {
         for version in [0, 1, 2] {
-            assert_eq!(Notification::from_bytes(&vote(version).to_bytes()), Ok(vote(version)));
+            assert_eq!(VoteNotification::from_bytes(&vote(version).to_bytes()), Ok(vote(version)));
         }
         for (version, length) in [(0, 40), (1, 44), (2, 53)] {
             assert_eq!(vote(version).to_bytes().len(), length);
         }
-        assert_eq!(Notification::from_bytes(&vote(0).to_bytes().slice(..36)), Ok(vote(0)));
+        assert_eq!(VoteNotification::from_bytes(&vote(0).to_bytes().slice(..36)), Ok(vote(0)));
         let oldest = vote(0).to_bytes().slice(..28);
-        assert_eq!(Notification::from_bytes(&oldest), Ok(vote(0)), "the peer epoch is taken from the zxid");
-        assert!(Notification::from_bytes(&oldest.slice(..27)).is_err());
+        assert_eq!(VoteNotification::from_bytes(&oldest), Ok(vote(0)), "the peer epoch is taken from the zxid");
+        assert!(VoteNotification::from_bytes(&oldest.slice(..27)).is_err());
         let mut negative = BytesMut::from(&vote(1).to_bytes()[..]);
         negative[36..40].copy_from_slice(&(-5_i32).to_be_bytes());
-        assert_eq!(Notification::from_bytes(&negative.freeze()), Ok(vote(0)), "a negative version is read as 0");
+        assert_eq!(VoteNotification::from_bytes(&negative.freeze()), Ok(vote(0)), "a negative version is read as 0");
         let mut unknown = BytesMut::from(&vote(2).to_bytes()[..]);
         unknown[3] = 4;
-        assert!(Notification::from_bytes(&unknown.freeze()).is_err());
+        assert!(VoteNotification::from_bytes(&unknown.freeze()).is_err());
     }
 
     proptest! {
         #[test]
         fn never_panics(bytes in prop::collection::vec(0u8.., 0..80)) {
-            let _ = Notification::from_bytes(&Bytes::from(bytes));
+            let _ = VoteNotification::from_bytes(&Bytes::from(bytes));
         }
     }
 }

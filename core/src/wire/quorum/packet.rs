@@ -1,4 +1,5 @@
-//! The packets exchanged between a leader and its learners, both as the raw `QuorumPacket` and as the decoded `Packet`.
+//! The packets exchanged between a leader and its learners, both as the raw `QuorumPacket` and as the decoded
+//! `ZabPacket`.
 
 use bytes::Bytes;
 
@@ -96,7 +97,7 @@ pub struct ForwardedRequest {
 
 /// A decoded quorum packet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Packet {
+pub enum ZabPacket {
     /// REQUEST: a learner forwards a client request to the leader.
     Request(
         /// The forwarded request.

@@ -1,9 +1,10 @@
-//! Encodes a `Packet`, and decodes one from a raw `QuorumPacket`. Does not check which side may send which packet type.
+//! Encodes a `ZabPacket`, and decodes one from a raw `QuorumPacket`. Does not check which side may send which packet
+//! type.
 
 use bytes::{Bytes, BytesMut};
 
-use super::packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, SessionTouch, kind};
-use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{Zxid, frame};
 
 /// The zxid sent in packets that do not use the zxid field.
@@ -14,13 +15,13 @@ const REVALIDATED_LENGTH: usize = 9;
 /// without the protocol version too (before 3.4).
 const OLD_INFO_LENGTHS: (usize, usize) = (12, 8);
 
-impl Encode for Packet {
+impl Encode for ZabPacket {
     fn encode(&self, out: &mut BytesMut) {
         let (kind, zxid) = (self.kind(), self.zxid());
         out.put_int(kind);
         zxid.encode(out);
         self.put_data(out);
-        let authinfo = if let Packet::Request(ForwardedRequest { ids, .. }) = self { ids.as_deref() } else { None };
+        let authinfo = if let ZabPacket::Request(ForwardedRequest { ids, .. }) = self { ids.as_deref() } else { None };
         match authinfo {
             None => out.put_int(-1),
             Some(ids) => out.put_vector(ids),
@@ -28,142 +29,147 @@ impl Encode for Packet {
     }
 }
 
-impl Packet {
+impl ZabPacket {
     /// Returns the packet type, one of the constants in [`kind`].
     pub fn kind(&self) -> i32 {
         match self {
-            Packet::Request(_) => kind::REQUEST,
-            Packet::Proposal { .. } => kind::PROPOSAL,
-            Packet::Ack { .. } => kind::ACK,
-            Packet::Commit { .. } => kind::COMMIT,
-            Packet::Ping { .. } => kind::PING,
-            Packet::Revalidate { .. } | Packet::Revalidated { .. } => kind::REVALIDATE,
-            Packet::Sync => kind::SYNC,
-            Packet::Inform { .. } => kind::INFORM,
-            Packet::CommitAndActivate { .. } => kind::COMMIT_AND_ACTIVATE,
-            Packet::NewLeader { .. } => kind::NEWLEADER,
-            Packet::FollowerInfo { .. } => kind::FOLLOWERINFO,
-            Packet::UpToDate => kind::UPTODATE,
-            Packet::Diff { .. } => kind::DIFF,
-            Packet::Trunc { .. } => kind::TRUNC,
-            Packet::Snap { .. } => kind::SNAP,
-            Packet::ObserverInfo { .. } => kind::OBSERVERINFO,
-            Packet::LeaderInfo { .. } => kind::LEADERINFO,
-            Packet::AckEpoch { .. } => kind::ACKEPOCH,
-            Packet::InformAndActivate { .. } => kind::INFORM_AND_ACTIVATE,
+            ZabPacket::Request(_) => kind::REQUEST,
+            ZabPacket::Proposal { .. } => kind::PROPOSAL,
+            ZabPacket::Ack { .. } => kind::ACK,
+            ZabPacket::Commit { .. } => kind::COMMIT,
+            ZabPacket::Ping { .. } => kind::PING,
+            ZabPacket::Revalidate { .. } | ZabPacket::Revalidated { .. } => kind::REVALIDATE,
+            ZabPacket::Sync => kind::SYNC,
+            ZabPacket::Inform { .. } => kind::INFORM,
+            ZabPacket::CommitAndActivate { .. } => kind::COMMIT_AND_ACTIVATE,
+            ZabPacket::NewLeader { .. } => kind::NEWLEADER,
+            ZabPacket::FollowerInfo { .. } => kind::FOLLOWERINFO,
+            ZabPacket::UpToDate => kind::UPTODATE,
+            ZabPacket::Diff { .. } => kind::DIFF,
+            ZabPacket::Trunc { .. } => kind::TRUNC,
+            ZabPacket::Snap { .. } => kind::SNAP,
+            ZabPacket::ObserverInfo { .. } => kind::OBSERVERINFO,
+            ZabPacket::LeaderInfo { .. } => kind::LEADERINFO,
+            ZabPacket::AckEpoch { .. } => kind::ACKEPOCH,
+            ZabPacket::InformAndActivate { .. } => kind::INFORM_AND_ACTIVATE,
         }
     }
 
     /// Returns the packet's zxid field. For types that do not use the field, this is -1, except that SYNC has 0.
     pub fn zxid(&self) -> Zxid {
         match self {
-            Packet::Proposal { zxid, .. }
-            | Packet::Ack { zxid }
-            | Packet::Commit { zxid }
-            | Packet::Ping { zxid, .. }
-            | Packet::Inform { zxid, .. }
-            | Packet::CommitAndActivate { zxid, .. }
-            | Packet::NewLeader { zxid, .. }
-            | Packet::FollowerInfo { zxid, .. }
-            | Packet::Diff { zxid }
-            | Packet::Trunc { zxid }
-            | Packet::Snap { zxid }
-            | Packet::ObserverInfo { zxid, .. }
-            | Packet::LeaderInfo { zxid, .. }
-            | Packet::AckEpoch { zxid, .. }
-            | Packet::InformAndActivate { zxid, .. } => *zxid,
-            Packet::Sync => Zxid::ZERO,
-            Packet::Request(_) | Packet::Revalidate { .. } | Packet::Revalidated { .. } | Packet::UpToDate => NO_ZXID,
+            ZabPacket::Proposal { zxid, .. }
+            | ZabPacket::Ack { zxid }
+            | ZabPacket::Commit { zxid }
+            | ZabPacket::Ping { zxid, .. }
+            | ZabPacket::Inform { zxid, .. }
+            | ZabPacket::CommitAndActivate { zxid, .. }
+            | ZabPacket::NewLeader { zxid, .. }
+            | ZabPacket::FollowerInfo { zxid, .. }
+            | ZabPacket::Diff { zxid }
+            | ZabPacket::Trunc { zxid }
+            | ZabPacket::Snap { zxid }
+            | ZabPacket::ObserverInfo { zxid, .. }
+            | ZabPacket::LeaderInfo { zxid, .. }
+            | ZabPacket::AckEpoch { zxid, .. }
+            | ZabPacket::InformAndActivate { zxid, .. } => *zxid,
+            ZabPacket::Sync => Zxid::ZERO,
+            ZabPacket::Request(_)
+            | ZabPacket::Revalidate { .. }
+            | ZabPacket::Revalidated { .. }
+            | ZabPacket::UpToDate => NO_ZXID,
         }
     }
 
     fn put_data(&self, out: &mut BytesMut) {
         match self {
-            Packet::Request(request) => frame::put(out, |out| {
+            ZabPacket::Request(request) => frame::put(out, |out| {
                 out.put_long(request.session);
                 out.put_int(request.cxid);
                 out.put_int(request.op);
                 out.extend_from_slice(&request.body);
             }),
-            Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } => out.put_buffer(Some(payload)),
-            Packet::Ping { touches: Some(touches), .. } => frame::put(out, |out| {
+            ZabPacket::Proposal { payload, .. } | ZabPacket::Inform { payload, .. } => out.put_buffer(Some(payload)),
+            ZabPacket::Ping { touches: Some(touches), .. } => frame::put(out, |out| {
                 for touch in touches {
                     touch.encode(out);
                 }
             }),
-            Packet::Revalidate { session, timeout_ms } => frame::put(out, |out| {
+            ZabPacket::Revalidate { session, timeout_ms } => frame::put(out, |out| {
                 out.put_long(*session);
                 out.put_int(*timeout_ms);
             }),
-            Packet::Revalidated { session, valid } => frame::put(out, |out| {
+            ZabPacket::Revalidated { session, valid } => frame::put(out, |out| {
                 out.put_long(*session);
                 out.put_bool(*valid);
             }),
-            Packet::CommitAndActivate { designated_leader, .. } => {
+            ZabPacket::CommitAndActivate { designated_leader, .. } => {
                 frame::put(out, |out| out.put_long(*designated_leader));
             }
-            Packet::InformAndActivate { designated_leader, payload, .. } => frame::put(out, |out| {
+            ZabPacket::InformAndActivate { designated_leader, payload, .. } => frame::put(out, |out| {
                 out.put_long(*designated_leader);
                 out.extend_from_slice(payload);
             }),
-            Packet::NewLeader { config, .. } => config.encode(out),
-            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
+            ZabPacket::NewLeader { config, .. } => config.encode(out),
+            ZabPacket::FollowerInfo { info, .. } | ZabPacket::ObserverInfo { info, .. } => {
                 frame::put(out, |out| info.encode(out));
             }
-            Packet::LeaderInfo { protocol_version, .. } => frame::put(out, |out| out.put_int(*protocol_version)),
-            Packet::AckEpoch { current_epoch, .. } => frame::put(out, |out| out.put_int(current_epoch.unwrap_or(-1))),
-            Packet::Ack { .. }
-            | Packet::Commit { .. }
-            | Packet::Ping { touches: None, .. }
-            | Packet::Sync
-            | Packet::UpToDate
-            | Packet::Diff { .. }
-            | Packet::Trunc { .. }
-            | Packet::Snap { .. } => out.put_buffer(None),
+            ZabPacket::LeaderInfo { protocol_version, .. } => frame::put(out, |out| out.put_int(*protocol_version)),
+            ZabPacket::AckEpoch { current_epoch, .. } => {
+                frame::put(out, |out| out.put_int(current_epoch.unwrap_or(-1)));
+            }
+            ZabPacket::Ack { .. }
+            | ZabPacket::Commit { .. }
+            | ZabPacket::Ping { touches: None, .. }
+            | ZabPacket::Sync
+            | ZabPacket::UpToDate
+            | ZabPacket::Diff { .. }
+            | ZabPacket::Trunc { .. }
+            | ZabPacket::Snap { .. } => out.put_buffer(None),
         }
     }
 }
 
-impl TryFrom<QuorumPacket> for Packet {
+impl TryFrom<QuorumPacket> for ZabPacket {
     type Error = DecodeError;
 
     /// Decodes the payload according to the packet type. Fails if the type is unknown or the payload is too short.
     fn try_from(raw: QuorumPacket) -> Result<Self, DecodeError> {
         let QuorumPacket { kind, zxid, data, authinfo } = raw;
         let body = data.clone().unwrap_or_default();
-        let mut reader = Reader::new(&body);
+        let mut reader = JuteReader::new(&body);
         Ok(match kind {
-            kind::REQUEST => Packet::Request(ForwardedRequest {
+            kind::REQUEST => ZabPacket::Request(ForwardedRequest {
                 session: reader.long()?,
                 cxid: reader.int()?,
                 op: reader.int()?,
                 body: reader.rest(),
                 ids: authinfo,
             }),
-            kind::PROPOSAL => Packet::Proposal { zxid, payload: body },
-            kind::ACK => Packet::Ack { zxid },
-            kind::COMMIT => Packet::Commit { zxid },
-            kind::PING => Packet::Ping { zxid, touches: data.as_ref().map(touches).transpose()? },
+            kind::PROPOSAL => ZabPacket::Proposal { zxid, payload: body },
+            kind::ACK => ZabPacket::Ack { zxid },
+            kind::COMMIT => ZabPacket::Commit { zxid },
+            kind::PING => ZabPacket::Ping { zxid, touches: data.as_ref().map(touches).transpose()? },
             kind::REVALIDATE if body.len() == REVALIDATED_LENGTH => {
-                Packet::Revalidated { session: reader.long()?, valid: reader.bool()? }
+                ZabPacket::Revalidated { session: reader.long()?, valid: reader.bool()? }
             }
-            kind::REVALIDATE => Packet::Revalidate { session: reader.long()?, timeout_ms: reader.int()? },
-            kind::SYNC => Packet::Sync,
-            kind::INFORM => Packet::Inform { zxid, payload: body },
-            kind::COMMIT_AND_ACTIVATE => Packet::CommitAndActivate { zxid, designated_leader: reader.long()? },
-            kind::NEWLEADER => Packet::NewLeader { zxid, config: data },
-            kind::FOLLOWERINFO => Packet::FollowerInfo { zxid, info: learner_info(&body)? },
-            kind::UPTODATE => Packet::UpToDate,
-            kind::DIFF => Packet::Diff { zxid },
-            kind::TRUNC => Packet::Trunc { zxid },
-            kind::SNAP => Packet::Snap { zxid },
-            kind::OBSERVERINFO => Packet::ObserverInfo { zxid, info: learner_info(&body)? },
-            kind::LEADERINFO => Packet::LeaderInfo { zxid, protocol_version: reader.int()? },
+            kind::REVALIDATE => ZabPacket::Revalidate { session: reader.long()?, timeout_ms: reader.int()? },
+            kind::SYNC => ZabPacket::Sync,
+            kind::INFORM => ZabPacket::Inform { zxid, payload: body },
+            kind::COMMIT_AND_ACTIVATE => ZabPacket::CommitAndActivate { zxid, designated_leader: reader.long()? },
+            kind::NEWLEADER => ZabPacket::NewLeader { zxid, config: data },
+            kind::FOLLOWERINFO => ZabPacket::FollowerInfo { zxid, info: learner_info(&body)? },
+            kind::UPTODATE => ZabPacket::UpToDate,
+            kind::DIFF => ZabPacket::Diff { zxid },
+            kind::TRUNC => ZabPacket::Trunc { zxid },
+            kind::SNAP => ZabPacket::Snap { zxid },
+            kind::OBSERVERINFO => ZabPacket::ObserverInfo { zxid, info: learner_info(&body)? },
+            kind::LEADERINFO => ZabPacket::LeaderInfo { zxid, protocol_version: reader.int()? },
             kind::ACKEPOCH => {
-                Packet::AckEpoch { zxid, current_epoch: Some(reader.int()?).filter(|epoch| *epoch != -1) }
+                ZabPacket::AckEpoch { zxid, current_epoch: Some(reader.int()?).filter(|epoch| *epoch != -1) }
             }
             kind::INFORM_AND_ACTIVATE => {
-                Packet::InformAndActivate { zxid, designated_leader: reader.long()?, payload: reader.rest() }
+                ZabPacket::InformAndActivate { zxid, designated_leader: reader.long()?, payload: reader.rest() }
             }
             unknown => return Err(DecodeError::BadValue { field: "quorum packet type", value: i64::from(unknown) }),
         })
@@ -171,7 +177,7 @@ impl TryFrom<QuorumPacket> for Packet {
 }
 
 fn touches(body: &Bytes) -> Result<Vec<SessionTouch>, DecodeError> {
-    let mut reader = Reader::new(body);
+    let mut reader = JuteReader::new(body);
     let mut touches = Vec::new();
     while reader.remaining() > 0 {
         touches.push(SessionTouch::decode(&mut reader)?);
@@ -181,7 +187,7 @@ fn touches(body: &Bytes) -> Result<Vec<SessionTouch>, DecodeError> {
 
 /// Decodes a `LearnerInfo`. Old servers omit the configuration version, or both versions; these default to 0.
 fn learner_info(body: &Bytes) -> Result<LearnerInfo, DecodeError> {
-    let mut reader = Reader::new(body);
+    let mut reader = JuteReader::new(body);
     let (without_config, without_protocol) = OLD_INFO_LENGTHS;
     Ok(LearnerInfo {
         server_id: reader.long()?,
@@ -201,7 +207,7 @@ impl Encode for Option<Vec<crate::wire::Id>> {
 }
 
 impl Decode for Option<Vec<crate::wire::Id>> {
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let mut ahead = reader.clone();
         if ahead.int()? == -1 {
             *reader = ahead;

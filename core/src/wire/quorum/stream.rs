@@ -153,7 +153,7 @@ mod tests {
         fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(0u8.., 0..80)) {
             let mut input = BytesMut::from(&bytes[..]);
             if let Ok(Some(packet)) = take_packet(&mut input, 64) {
-                let _ = super::super::Packet::try_from(packet);
+                let _ = super::super::ZabPacket::try_from(packet);
             }
         }
     }

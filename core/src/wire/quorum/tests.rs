@@ -18,12 +18,12 @@ fn hex(text: &str) -> Bytes {
     digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
 
-fn assert_round_trip(bytes: &Bytes, expected: &Packet) {
+fn assert_round_trip(bytes: &Bytes, expected: &ZabPacket) {
     let mut input = BytesMut::from(&bytes[..]);
     let raw = take_packet(&mut input, 1 << 20).unwrap().unwrap();
     assert!(input.is_empty());
     assert_eq!(raw.to_bytes(), bytes, "encoding of the raw packet");
-    assert_eq!(&Packet::try_from(raw).unwrap(), expected);
+    assert_eq!(&ZabPacket::try_from(raw).unwrap(), expected);
     assert_eq!(expected.to_bytes(), bytes, "encoding of the decoded packet");
 }
 
@@ -44,39 +44,39 @@ fn follower_handshake_matches_recording() {
     let info = LearnerInfo { server_id: 2, protocol_version: 0x1_0000, config_version: 0 };
     assert_round_trip(
         &hex("0000000b 0000000000000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff"),
-        &Packet::FollowerInfo { zxid: Zxid::ZERO, info },
+        &ZabPacket::FollowerInfo { zxid: Zxid::ZERO, info },
     );
     assert_round_trip(
         &hex("00000011 0000000100000000 00000004 00010000 ffffffff"),
-        &Packet::LeaderInfo { zxid: at(1, 0), protocol_version: PROTOCOL_VERSION },
+        &ZabPacket::LeaderInfo { zxid: at(1, 0), protocol_version: PROTOCOL_VERSION },
     );
     assert_round_trip(
         &hex("00000012 0000000000000000 00000004 00000000 ffffffff"),
-        &Packet::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) },
+        &ZabPacket::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) },
     );
-    assert_round_trip(&hex("0000000d 0000000000000000 ffffffff ffffffff"), &Packet::Diff { zxid: Zxid::ZERO });
+    assert_round_trip(&hex("0000000d 0000000000000000 ffffffff ffffffff"), &ZabPacket::Diff { zxid: Zxid::ZERO });
     assert_round_trip(
         &hex(&format!("0000000a 0000000100000000 0000005f {} ffffffff", config_hex())),
-        &Packet::NewLeader { zxid: at(1, 0), config: Some(Bytes::from_static(CONFIG.as_bytes())) },
+        &ZabPacket::NewLeader { zxid: at(1, 0), config: Some(Bytes::from_static(CONFIG.as_bytes())) },
     );
-    assert_round_trip(&hex("00000003 0000000100000000 ffffffff ffffffff"), &Packet::Ack { zxid: at(1, 0) });
-    assert_round_trip(&hex("0000000c ffffffffffffffff ffffffff ffffffff"), &Packet::UpToDate);
-    assert_round_trip(&hex("0000000f 0000000100000000 ffffffff ffffffff"), &Packet::Snap { zxid: at(1, 0) });
+    assert_round_trip(&hex("00000003 0000000100000000 ffffffff ffffffff"), &ZabPacket::Ack { zxid: at(1, 0) });
+    assert_round_trip(&hex("0000000c ffffffffffffffff ffffffff ffffffff"), &ZabPacket::UpToDate);
+    assert_round_trip(&hex("0000000f 0000000100000000 ffffffff ffffffff"), &ZabPacket::Snap { zxid: at(1, 0) });
 }
 
 #[test]
 fn pings_match_recording() {
     assert_round_trip(
         &hex("00000005 0000000100000000 ffffffff ffffffff"),
-        &Packet::Ping { zxid: at(1, 0), touches: None },
+        &ZabPacket::Ping { zxid: at(1, 0), touches: None },
     );
     assert_round_trip(
         &hex("00000005 0000000100000000 00000000 ffffffff"),
-        &Packet::Ping { zxid: at(1, 0), touches: Some(Vec::new()) },
+        &ZabPacket::Ping { zxid: at(1, 0), touches: Some(Vec::new()) },
     );
     assert_round_trip(
         &hex("00000005 0000000100000005 0000000c 0000000000000123 00000fa0 ffffffff"),
-        &Packet::Ping { zxid: at(1, 5), touches: Some(vec![SessionTouch { session: 0x123, timeout_ms: 4000 }]) },
+        &ZabPacket::Ping { zxid: at(1, 5), touches: Some(vec![SessionTouch { session: 0x123, timeout_ms: 4000 }]) },
     );
 }
 
@@ -87,18 +87,18 @@ fn proposal_ack_commit_and_inform_match_recording() {
     assert_round_trip(
         &hex("00000002 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
             00002710 00000002 0000000051c6d660 ffffffff"),
-        &Packet::Proposal { zxid: at(1, 1), payload: payload.clone() },
+        &ZabPacket::Proposal { zxid: at(1, 1), payload: payload.clone() },
     );
-    assert_round_trip(&hex("00000003 0000000100000001 ffffffff ffffffff"), &Packet::Ack { zxid: at(1, 1) });
-    assert_round_trip(&hex("00000004 0000000100000001 ffffffff ffffffff"), &Packet::Commit { zxid: at(1, 1) });
+    assert_round_trip(&hex("00000003 0000000100000001 ffffffff ffffffff"), &ZabPacket::Ack { zxid: at(1, 1) });
+    assert_round_trip(&hex("00000004 0000000100000001 ffffffff ffffffff"), &ZabPacket::Commit { zxid: at(1, 1) });
     assert_round_trip(
         &hex("00000008 0000000100000001 00000030 010000191fb60000 00000000 0000000100000001 000001a20ab8a897 fffffff6
             00002710 00000002 0000000051c6d660 ffffffff"),
-        &Packet::Inform { zxid: at(1, 1), payload },
+        &ZabPacket::Inform { zxid: at(1, 1), payload },
     );
     assert_round_trip(
         &hex("00000009 0000000100000005 00000008 0000000000000001 ffffffff"),
-        &Packet::CommitAndActivate { zxid: at(1, 5), designated_leader: 1 },
+        &ZabPacket::CommitAndActivate { zxid: at(1, 5), designated_leader: 1 },
     );
 }
 
@@ -106,7 +106,7 @@ fn proposal_ack_commit_and_inform_match_recording() {
 fn forwarded_requests_match_recording() {
     let ids = Some(vec![Id { scheme: "ip".to_owned(), id: "127.0.0.1".to_owned() }]);
     let request = |session, cxid, op, body: &str, ids| {
-        Packet::Request(ForwardedRequest { session, cxid, op, body: hex(body), ids })
+        ZabPacket::Request(ForwardedRequest { session, cxid, op, body: hex(body), ids })
     };
     assert_round_trip(
         &hex("00000001 ffffffffffffffff 00000014 0200000000000001 00000000 fffffff6 00001f40 ffffffff"),
@@ -133,14 +133,14 @@ fn forwarded_requests_match_recording() {
 
 #[test]
 fn sync_and_revalidate_match_recording() {
-    assert_round_trip(&hex("00000007 0000000000000000 ffffffff ffffffff"), &Packet::Sync);
+    assert_round_trip(&hex("00000007 0000000000000000 ffffffff ffffffff"), &ZabPacket::Sync);
     assert_round_trip(
         &hex("00000006 ffffffffffffffff 0000000c 0200000000000001 00001f40 ffffffff"),
-        &Packet::Revalidate { session: 0x0200_0000_0000_0001, timeout_ms: 8000 },
+        &ZabPacket::Revalidate { session: 0x0200_0000_0000_0001, timeout_ms: 8000 },
     );
     assert_round_trip(
         &hex("00000006 ffffffffffffffff 00000009 0200000000000001 01 ffffffff"),
-        &Packet::Revalidated { session: 0x0200_0000_0000_0001, valid: true },
+        &ZabPacket::Revalidated { session: 0x0200_0000_0000_0001, valid: true },
     );
 }
 
@@ -149,12 +149,12 @@ fn sync_and_revalidate_match_recording() {
 fn unrecorded_packets_round_trip() {
     let info = LearnerInfo { server_id: 4, protocol_version: PROTOCOL_VERSION, config_version: 7 };
     let packets = [
-        Packet::ObserverInfo { zxid: at(3, 0), info },
-        Packet::Trunc { zxid: at(2, 9) },
-        Packet::AckEpoch { zxid: at(2, 9), current_epoch: None },
-        Packet::InformAndActivate { zxid: at(2, 9), designated_leader: 3, payload: Bytes::from_static(b"txn") },
-        Packet::Revalidated { session: 5, valid: false },
-        Packet::NewLeader { zxid: at(3, 0), config: None },
+        ZabPacket::ObserverInfo { zxid: at(3, 0), info },
+        ZabPacket::Trunc { zxid: at(2, 9) },
+        ZabPacket::AckEpoch { zxid: at(2, 9), current_epoch: None },
+        ZabPacket::InformAndActivate { zxid: at(2, 9), designated_leader: 3, payload: Bytes::from_static(b"txn") },
+        ZabPacket::Revalidated { session: 5, valid: false },
+        ZabPacket::NewLeader { zxid: at(3, 0), config: None },
     ];
     for packet in packets {
         assert_round_trip(&packet.to_bytes(), &packet);
@@ -167,17 +167,17 @@ fn legacy_learner_info_is_decoded() {
         [("00000008 0000000000000002", 0), ("0000000c 0000000000000002 00010000", PROTOCOL_VERSION)]
     {
         let bytes = hex(&format!("0000000b 0000000000000000 {hex_text} ffffffff"));
-        let packet = Packet::try_from(QuorumPacket::from_bytes(&bytes).unwrap()).unwrap();
+        let packet = ZabPacket::try_from(QuorumPacket::from_bytes(&bytes).unwrap()).unwrap();
         let info = LearnerInfo { server_id: 2, protocol_version, config_version: 0 };
-        assert_eq!(packet, Packet::FollowerInfo { zxid: Zxid::ZERO, info });
+        assert_eq!(packet, ZabPacket::FollowerInfo { zxid: Zxid::ZERO, info });
     }
     let none = hex("0000000b 0000000000000000 ffffffff ffffffff");
-    assert!(Packet::try_from(QuorumPacket::from_bytes(&none).unwrap()).is_err(), "the server id is required");
+    assert!(ZabPacket::try_from(QuorumPacket::from_bytes(&none).unwrap()).is_err(), "the server id is required");
 }
 
 #[test]
 fn notifications_match_recording() {
-    let looking = Notification {
+    let looking = VoteNotification {
         state: ServerState::Looking,
         leader: 1,
         zxid: Zxid::ZERO,
@@ -190,17 +190,17 @@ fn notifications_match_recording() {
         ("00000000 0000000000000001 0000000000000000 0000000000000001 0000000000000000", looking.clone()),
         (
             "00000002 0000000000000001 0000000000000000 0000000000000001 0000000000000001",
-            Notification { state: ServerState::Leading, peer_epoch: 1, ..looking.clone() },
+            VoteNotification { state: ServerState::Leading, peer_epoch: 1, ..looking.clone() },
         ),
         (
             "00000000 8000000000000000 8000000000000000 0000000000000001 8000000000000000",
-            Notification { leader: i64::MIN, zxid: Zxid(i64::MIN), peer_epoch: i64::MIN, ..looking },
+            VoteNotification { leader: i64::MIN, zxid: Zxid(i64::MIN), peer_epoch: i64::MIN, ..looking },
         ),
     ];
     for (head, expected) in recorded {
         let bytes = hex(&format!("0000008b {head} 00000002 0000005f {}", config_hex()));
         let body = frame::take(&mut BytesMut::from(&bytes[..]), MAX_NOTIFICATION_BYTES).unwrap().unwrap();
-        assert_eq!(Notification::from_bytes(&body).unwrap(), expected);
+        assert_eq!(VoteNotification::from_bytes(&body).unwrap(), expected);
         assert_eq!(frame::encode(&expected), bytes);
     }
 }

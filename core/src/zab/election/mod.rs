@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use monitor::{ElectionMonitor, StalledElection};
+use monitor::{ElectionMonitor, StalledElectionReport};
 
 use super::epoch::NO_HISTORY;
-use super::members::{Candidacy, Members};
-use super::quorum::Quorums;
-use super::{Config, Output, ServerId};
+use super::members::{Candidacy, MembershipState};
+use super::quorum::RequiredQuorums;
+use super::{ServerId, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{Notification, ServerState};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{ServerState, VoteNotification};
 
 /// The candidate id in an empty vote, sent by observers and non-members.
 const NO_CANDIDATE: i64 = i64::MIN;
@@ -30,7 +30,7 @@ const MAX_TRACKED_PEERS: usize = 256;
 
 /// A vote in a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Vote {
+pub(super) struct ElectionVote {
     /// The candidate's server id.
     pub(super) leader: ServerId,
     /// The last zxid in the candidate's log.
@@ -42,34 +42,35 @@ pub(super) struct Vote {
 }
 
 /// The empty vote, sent by servers that are not candidates.
-const NO_VOTE: Vote = Vote { leader: NO_CANDIDATE, zxid: Zxid(NO_CANDIDATE), round: 0, peer_epoch: NO_CANDIDATE };
+const NO_VOTE: ElectionVote =
+    ElectionVote { leader: NO_CANDIDATE, zxid: Zxid(NO_CANDIDATE), round: 0, peer_epoch: NO_CANDIDATE };
 
 /// The latest vote received from another server.
 #[derive(Debug, Clone)]
 struct ReceivedVote {
-    vote: Vote,
+    vote: ElectionVote,
     state: ServerState,
     version: i32,
 }
 
 /// The last reply sent to a peer, with the notification that prompted it. Used to suppress duplicate replies.
 #[derive(Debug)]
-struct SentReply {
+struct SentVoteReply {
     at_ms: u64,
-    to: Notification,
-    vote: Vote,
+    to: VoteNotification,
+    vote: ElectionVote,
     state: ServerState,
 }
 
 /// One server's leader election state, kept across elections.
 #[derive(Debug)]
-pub(super) struct Election {
+pub(super) struct FastLeaderElection {
     me: ServerId,
     /// Whether this server is a voter in the active or the pending configuration.
     is_voter: bool,
     /// In which rounds this server is a candidate.
     candidacy: Candidacy,
-    quorums: Arc<Quorums>,
+    quorums: Arc<RequiredQuorums>,
     config: Bytes,
     /// The last configuration text received that differed from `config`. Cached to avoid parsing it again.
     other_config: Bytes,
@@ -78,17 +79,17 @@ pub(super) struct Election {
     round: i64,
     /// This server's vote for itself, built from its log at the start of the election. Used in rounds in which it is a
     /// candidate.
-    own: Vote,
+    own: ElectionVote,
     /// When this server withdraws its candidacy, if it is a voter only in the pending configuration.
     withdraw_at_ms: Option<u64>,
     /// The best vote seen so far. After the election, the vote for the elected leader.
-    vote: Vote,
+    vote: ElectionVote,
     received: BTreeMap<ServerId, ReceivedVote>,
     /// Votes from servers that are already following or leading, from any round.
     settled_votes: BTreeMap<ServerId, ReceivedVote>,
     /// LOOKING notifications received while this server was not in an election, with their arrival times.
-    missed: BTreeMap<ServerId, (u64, Notification)>,
-    last_replies: BTreeMap<ServerId, SentReply>,
+    missed: BTreeMap<ServerId, (u64, VoteNotification)>,
+    last_replies: BTreeMap<ServerId, SentVoteReply>,
     unreachable: BTreeSet<ServerId>,
     /// Whether this server has had an established leader since startup. Until then, an unreachable peer may simply be
     /// starting too, so its vote is still awaited.
@@ -99,14 +100,14 @@ pub(super) struct Election {
     send_at_ms: u64,
     /// The time at which `vote` reached a quorum.
     quorum_since_ms: Option<u64>,
-    joined: Option<Vote>,
+    joined: Option<ElectionVote>,
     monitor: ElectionMonitor,
 }
 
-impl Election {
+impl FastLeaderElection {
     /// Creates the state of a server that has not started an election yet.
-    pub(super) fn new(config: &Config, members: &Members) -> Self {
-        Election {
+    pub(super) fn new(config: &ZabConfig, members: &MembershipState) -> Self {
+        FastLeaderElection {
             me: config.server_id,
             is_voter: members.quorums().is_voter(config.server_id),
             candidacy: members.candidacy(false),
@@ -135,7 +136,7 @@ impl Election {
     }
 
     /// Updates the quorums after a configuration was proposed or activated.
-    pub(super) fn set_members(&mut self, members: &Members) {
+    pub(super) fn set_members(&mut self, members: &MembershipState) {
         self.quorums = members.quorums().clone();
         self.is_voter = self.quorums.is_voter(self.me);
         self.config = members.current().to_string().into();
@@ -143,17 +144,17 @@ impl Election {
 
     /// Parses the configuration text of a notification. Returns `None` without parsing in the common case that the text
     /// equals this server's configuration or the last one parsed.
-    pub(super) fn parse_unseen_config(&mut self, text: &Bytes) -> Option<Ensemble> {
+    pub(super) fn parse_unseen_config(&mut self, text: &Bytes) -> Option<EnsembleConfig> {
         if *text == self.config || *text == self.other_config {
             return None;
         }
         self.other_config = text.clone();
-        Ensemble::from_config_data(text)
+        EnsembleConfig::from_config_data(text)
     }
 
     /// Builds a vote for `leader` in the current round, for example for a leader designated by a reconfiguration.
-    pub(super) fn vote_for(&self, leader: ServerId, zxid: Zxid, epoch: u32) -> Vote {
-        Vote { leader, zxid, round: self.round, peer_epoch: i64::from(epoch) }
+    pub(super) fn vote_for(&self, leader: ServerId, zxid: Zxid, epoch: u32) -> ElectionVote {
+        ElectionVote { leader, zxid, round: self.round, peer_epoch: i64::from(epoch) }
     }
 
     /// Starts an election in a new round. `last` is the last logged zxid, or [`NO_HISTORY`] if the log may be
@@ -164,7 +165,7 @@ impl Election {
         not_before_ms: u64,
         (last, epoch): (Zxid, u32),
         candidacy: Candidacy,
-        out: &mut VecDeque<Output>,
+        out: &mut VecDeque<ZabOutput>,
     ) {
         self.monitor.begin(now_ms);
         self.own = self.vote_for(self.me, last, epoch);
@@ -182,7 +183,7 @@ impl Election {
     /// Replays notifications that arrived just before this election started. The first server to detect a leader
     /// failure votes before the others are LOOKING, and resends only after a delay. Notifications older than the
     /// minimum resend interval are dropped as stale.
-    fn replay_missed(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+    fn replay_missed(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
         for (from, (at_ms, incoming)) in std::mem::take(&mut self.missed) {
             if now_ms < at_ms + self.min_resend_ms && incoming.round >= self.round {
                 self.on_notification(now_ms, ServerState::Looking, from, &incoming, out);
@@ -197,33 +198,34 @@ impl Election {
         now_ms: u64,
         state: ServerState,
         from: ServerId,
-        incoming: &Notification,
-        out: &mut VecDeque<Output>,
+        incoming: &VoteNotification,
+        out: &mut VecDeque<ZabOutput>,
     ) {
-        let known = self.quorums.is_voter(from);
-        if known {
+        let from_voter = self.quorums.is_voter(from);
+        if from_voter {
             self.monitor.on_notification(from);
         }
         let looking = state == ServerState::Looking;
         let behind = looking && incoming.state == ServerState::Looking && incoming.round < self.round;
-        // Only a LOOKING sender needs a reply.
-        if behind || (incoming.state == ServerState::Looking && (!known || !looking)) {
+        // Reply to a LOOKING sender if it is in an earlier round, if it is not a voter, or if this server is not
+        // LOOKING.
+        if behind || (incoming.state == ServerState::Looking && (!from_voter || !looking)) {
             self.reply(now_ms, state, from, incoming, out);
         }
-        if !looking && known {
+        if !looking && from_voter {
             self.missed.remove(&from);
             if incoming.state == ServerState::Looking {
                 self.missed.insert(from, (now_ms, incoming.clone()));
             }
         }
-        if !looking || !known || from == self.me || incoming.zxid == NO_HISTORY {
+        if !looking || !from_voter || from == self.me || incoming.zxid == NO_HISTORY {
             return;
         }
         if !self.quorums.is_voter(incoming.leader) {
             self.follow_later_round(now_ms, incoming, out);
             return;
         }
-        let vote = Vote {
+        let vote = ElectionVote {
             leader: incoming.leader,
             zxid: incoming.zxid,
             round: incoming.round,
@@ -245,10 +247,10 @@ impl Election {
         now_ms: u64,
         state: ServerState,
         from: ServerId,
-        incoming: &Notification,
-        out: &mut VecDeque<Output>,
+        incoming: &VoteNotification,
+        out: &mut VecDeque<ZabOutput>,
     ) {
-        let is_duplicate = |last: &SentReply| last.to == *incoming && last.vote == self.vote && last.state == state;
+        let is_duplicate = |last: &SentVoteReply| last.to == *incoming && last.vote == self.vote && last.state == state;
         if self
             .last_replies
             .get(&from)
@@ -259,24 +261,24 @@ impl Election {
         if self.last_replies.len() >= MAX_TRACKED_PEERS {
             self.last_replies.clear();
         }
-        self.last_replies.insert(from, SentReply { at_ms: now_ms, to: incoming.clone(), vote: self.vote, state });
+        self.last_replies.insert(from, SentVoteReply { at_ms: now_ms, to: incoming.clone(), vote: self.vote, state });
         self.send_vote(from, state, out);
     }
 
     /// Returns the winning vote once the election has ended.
-    pub(super) fn decision(&self, now_ms: u64) -> Option<Vote> {
+    pub(super) fn decision(&self, now_ms: u64) -> Option<ElectionVote> {
         let due = self.decision_ms()?;
         (due <= now_ms).then(|| self.joined.unwrap_or(self.vote))
     }
 
-    /// Returns the next time at which [`Election::tick`] or [`Election::decision`] must be called.
+    /// Returns the next time at which [`FastLeaderElection::tick`] or [`FastLeaderElection::decision`] must be called.
     pub(super) fn due_ms(&self) -> u64 {
         let due = [self.decision_ms(), self.withdraw_at_ms].into_iter().flatten().min();
         due.map_or(self.send_at_ms, |due| due.min(self.send_at_ms))
     }
 
     /// Runs the election timers: withdraws an expired candidacy, and resends the vote with exponential backoff.
-    pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+    pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
         self.warn_if_stalled(now_ms);
         if self.withdraw_at_ms.is_some_and(|at| now_ms >= at) {
             self.enter_round(now_ms, self.round.saturating_add(1));
@@ -292,19 +294,20 @@ impl Election {
     /// Logs a warning if the election has been running for a long time.
     fn warn_if_stalled(&mut self, now_ms: u64) {
         let voters = self.quorums.voters();
-        if let Some(StalledElection { voters, silent }) = self.monitor.report(now_ms, self.me, &voters) {
-            let heard = voters - silent.len();
+        if let Some(StalledElectionReport { voters, silent }) = self.monitor.report(now_ms, self.me, &voters) {
+            let responsive = voters - silent.len();
             tracing::warn!(
-                heard,
+                responsive,
                 voters,
                 ?silent,
-                "there is no leader, so clients are not served; members in `silent` are down or their election port is unreachable"
+                "there is no leader, so clients are not served; members in `silent` are down or their \
+                 election port is unreachable"
             );
         }
     }
 
     /// Handles a new election connection. Resends the vote, which the peer may have missed.
-    pub(super) fn link_up(&mut self, now_ms: u64, state: ServerState, peer: ServerId, out: &mut VecDeque<Output>) {
+    pub(super) fn link_up(&mut self, now_ms: u64, state: ServerState, peer: ServerId, out: &mut VecDeque<ZabOutput>) {
         self.unreachable.remove(&peer);
         if state == ServerState::Looking && self.quorums.is_voter(peer) {
             self.send_vote(peer, state, out);
@@ -313,7 +316,7 @@ impl Election {
     }
 
     /// Returns whether the sender is LOOKING in a later round than the one this server finished.
-    pub(super) fn is_in_later_round(&self, incoming: &Notification) -> bool {
+    pub(super) fn is_in_later_round(&self, incoming: &VoteNotification) -> bool {
         incoming.state == ServerState::Looking && incoming.round > self.round
     }
 
@@ -333,7 +336,7 @@ impl Election {
     }
 
     /// Ends the election. From now on, LOOKING peers receive `vote` as the reply.
-    pub(super) fn finish(&mut self, vote: Vote) {
+    pub(super) fn finish(&mut self, vote: ElectionVote) {
         self.round = vote.round;
         self.vote = vote;
         self.received.clear();
@@ -349,8 +352,8 @@ impl Election {
         self.vote.peer_epoch = i64::from(epoch);
     }
 
-    fn on_looking_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote, out: &mut VecDeque<Output>) {
-        let had_a_leader = self.settled_votes.remove(&from).is_some();
+    fn on_looking_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote, out: &mut VecDeque<ZabOutput>) {
+        let peer_had_leader = self.settled_votes.remove(&from).is_some();
         if !self.has_history() {
             // A server without history can only join a leader elected by the others. They will finish soon, so reset
             // the backoff to ask again soon.
@@ -370,7 +373,7 @@ impl Election {
         } else if self.beats(&received.vote, &self.vote) {
             self.adopt(received.vote);
             self.broadcast(now_ms, out);
-        } else if had_a_leader && self.beats(&self.vote, &received.vote) {
+        } else if peer_had_leader && self.beats(&self.vote, &received.vote) {
             // The peer was not LOOKING when it received this server's vote, and ZooKeeper discards such votes. Resend
             // it.
             self.send_vote(from, ServerState::Looking, out);
@@ -382,7 +385,7 @@ impl Election {
     ///
     /// A server that does not yet know it is a voter in the pending configuration sends an empty vote and then adopts
     /// the others' vote. Its vote may be needed for a quorum, so the rounds must match.
-    fn follow_later_round(&mut self, now_ms: u64, incoming: &Notification, out: &mut VecDeque<Output>) {
+    fn follow_later_round(&mut self, now_ms: u64, incoming: &VoteNotification, out: &mut VecDeque<ZabOutput>) {
         if incoming.state == ServerState::Looking && incoming.round > self.round {
             self.enter_round(now_ms, incoming.round);
             self.new_round(self.initial_vote());
@@ -414,7 +417,7 @@ impl Election {
         }
     }
 
-    fn leads(&self, received: &BTreeMap<ServerId, ReceivedVote>, vote: &Vote) -> bool {
+    fn leads(&self, received: &BTreeMap<ServerId, ReceivedVote>, vote: &ElectionVote) -> bool {
         if vote.leader == self.me {
             return self.has_history() && vote.round == self.round;
         }
@@ -456,8 +459,8 @@ impl Election {
 
     /// Returns whether `vote` ranks above `than`: by epoch, then zxid, then server id. A candidate that may not lead
     /// loses to any candidate that may.
-    fn beats(&self, vote: &Vote, than: &Vote) -> bool {
-        let rank = |vote: &Vote| (self.quorums.may_lead(vote.leader), vote.peer_epoch, vote.zxid, vote.leader);
+    fn beats(&self, vote: &ElectionVote, than: &ElectionVote) -> bool {
+        let rank = |vote: &ElectionVote| (self.quorums.may_lead(vote.leader), vote.peer_epoch, vote.zxid, vote.leader);
         rank(vote) > rank(than)
     }
 
@@ -475,7 +478,7 @@ impl Election {
 
     /// Returns the initial vote for a round: this server's own if it is a candidate. A server without history always
     /// sends its own vote, whose zxid is `NO_HISTORY`.
-    fn initial_vote(&self) -> Vote {
+    fn initial_vote(&self) -> ElectionVote {
         match self.candidacy {
             _ if !self.has_history() => self.own,
             Candidacy::Always => self.own,
@@ -487,26 +490,26 @@ impl Election {
 
     /// Returns a vote that loses to every other, used to withdraw a candidacy. An empty vote would not work: ZooKeeper
     /// servers drop their vote for this server only in a later round, and ignore the round of an empty vote.
-    fn withdrawal_vote(&self) -> Vote {
+    fn withdrawal_vote(&self) -> ElectionVote {
         self.quorums.any_active_candidate().map_or(NO_VOTE, |other| self.vote_for(other, Zxid::ZERO, 0))
     }
 
-    fn new_round(&mut self, vote: Vote) {
+    fn new_round(&mut self, vote: ElectionVote) {
         self.received.clear();
         self.adopt(vote);
     }
 
-    fn adopt(&mut self, vote: Vote) {
-        self.vote = Vote { round: self.round, ..vote };
+    fn adopt(&mut self, vote: ElectionVote) {
+        self.vote = ElectionVote { round: self.round, ..vote };
         self.quorum_since_ms = None;
         if self.is_voter && self.has_history() {
             let received =
-                ReceivedVote { vote: self.vote, state: ServerState::Looking, version: Notification::VERSION };
+                ReceivedVote { vote: self.vote, state: ServerState::Looking, version: VoteNotification::VERSION };
             self.received.insert(self.me, received);
         }
     }
 
-    fn broadcast(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+    fn broadcast(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
         for to in self.quorums.voters() {
             if to != self.me {
                 self.send_vote(to, ServerState::Looking, out);
@@ -516,13 +519,13 @@ impl Election {
         self.update_quorum(now_ms);
     }
 
-    fn send_vote(&self, to: ServerId, state: ServerState, out: &mut VecDeque<Output>) {
-        let Vote { leader, zxid, round, peer_epoch } = self.vote;
+    fn send_vote(&self, to: ServerId, state: ServerState, out: &mut VecDeque<ZabOutput>) {
+        let ElectionVote { leader, zxid, round, peer_epoch } = self.vote;
         let round = if state == ServerState::Looking { self.round } else { round };
-        let version = Notification::VERSION;
+        let version = VoteNotification::VERSION;
         let notification =
-            Notification { state, leader, zxid, round, peer_epoch, version, config: self.config.clone() };
-        out.push_back(Output::Notify { to, notification });
+            VoteNotification { state, leader, zxid, round, peer_epoch, version, config: self.config.clone() };
+        out.push_back(ZabOutput::Notify { to, notification });
     }
 }
 

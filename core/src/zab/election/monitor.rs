@@ -20,7 +20,7 @@ pub(super) struct ElectionMonitor {
 
 /// The number of voters, and the voters that have sent no notification.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct StalledElection {
+pub(super) struct StalledElectionReport {
     pub(super) voters: usize,
     pub(super) silent: Vec<ServerId>,
 }
@@ -39,13 +39,18 @@ impl ElectionMonitor {
     }
 
     /// Returns a report if a warning is due.
-    pub(super) fn report(&mut self, now_ms: u64, me: ServerId, voters: &BTreeSet<ServerId>) -> Option<StalledElection> {
+    pub(super) fn report(
+        &mut self,
+        now_ms: u64,
+        me: ServerId,
+        voters: &BTreeSet<ServerId>,
+    ) -> Option<StalledElectionReport> {
         if now_ms < self.next_report_ms {
             return None;
         }
         self.next_report_ms = now_ms + WARNING_INTERVAL_MS;
         let is_silent = |id: &ServerId| *id != me && !self.responsive.contains(id);
-        Some(StalledElection { voters: voters.len(), silent: voters.iter().copied().filter(is_silent).collect() })
+        Some(StalledElectionReport { voters: voters.len(), silent: voters.iter().copied().filter(is_silent).collect() })
     }
 }
 
@@ -60,7 +65,7 @@ mod tests {
         let (mut monitor, voters) = (ElectionMonitor::default(), BTreeSet::from([1, 2, 3]));
         monitor.begin(1_000);
         monitor.on_notification(2);
-        let silent = |silent: &[ServerId]| Some(StalledElection { voters: 3, silent: silent.to_vec() });
+        let silent = |silent: &[ServerId]| Some(StalledElectionReport { voters: 3, silent: silent.to_vec() });
         let report = |monitor: &mut ElectionMonitor, at_ms| monitor.report(at_ms, 1, &voters);
         assert_eq!(report(&mut monitor, 5_999), None, "most elections end before the first warning");
         assert_eq!(report(&mut monitor, 6_000), silent(&[3]));

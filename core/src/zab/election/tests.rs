@@ -1,43 +1,43 @@
 //! One test for each rule of fast leader election.
 
 use super::*;
-use crate::wire::ensemble::Ensemble;
-use crate::zab::members::Members;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::zab::members::MembershipState;
 
 const VOTERS: &str = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
 
-struct Looking {
-    election: Election,
-    out: VecDeque<Output>,
+struct TestElection {
+    election: FastLeaderElection,
+    out: VecDeque<ZabOutput>,
 }
 
 /// Returns server `me` at time 0 in round 1, with last zxid 3:5.
-fn looking(me: ServerId) -> Looking {
+fn looking(me: ServerId) -> TestElection {
     looking_in(me, VOTERS)
 }
 
-fn looking_in(me: ServerId, members: &str) -> Looking {
-    let config = Config::new(me, members.parse::<Ensemble>().unwrap_or_default());
-    let members = Members::new(me, config.ensemble.clone());
-    let mut looking = Looking { election: Election::new(&config, &members), out: VecDeque::new() };
+fn looking_in(me: ServerId, members: &str) -> TestElection {
+    let config = ZabConfig::new(me, members.parse::<EnsembleConfig>().unwrap_or_default());
+    let members = MembershipState::new(me, config.ensemble.clone());
+    let mut looking = TestElection { election: FastLeaderElection::new(&config, &members), out: VecDeque::new() };
     looking.election.begin(0, 0, (Zxid::new(3, 5), 3), members.candidacy(false), &mut looking.out);
     looking
 }
 
-fn notification_from(state: ServerState, leader: ServerId, round: i64, counter: u32) -> Notification {
-    Notification {
+fn notification_from(state: ServerState, leader: ServerId, round: i64, counter: u32) -> VoteNotification {
+    VoteNotification {
         state,
         leader,
         zxid: Zxid::new(3, counter),
         round,
         peer_epoch: 3,
-        version: Notification::VERSION,
+        version: VoteNotification::VERSION,
         config: Bytes::new(),
     }
 }
 
-impl Looking {
-    fn receive(&mut self, at_ms: u64, from: ServerId, incoming: &Notification) -> Vec<(ServerId, ServerId)> {
+impl TestElection {
+    fn receive(&mut self, at_ms: u64, from: ServerId, incoming: &VoteNotification) -> Vec<(ServerId, ServerId)> {
         self.take_sent();
         self.election.on_notification(at_ms, ServerState::Looking, from, incoming, &mut self.out);
         self.take_sent()
@@ -46,7 +46,7 @@ impl Looking {
     /// Drains the sent notifications as (recipient, candidate) pairs.
     fn take_sent(&mut self) -> Vec<(ServerId, ServerId)> {
         let sent = self.out.drain(..).filter_map(|output| match output {
-            Output::Notify { to, notification } => Some((to, notification.leader)),
+            ZabOutput::Notify { to, notification } => Some((to, notification.leader)),
             _ => None,
         });
         sent.collect()
@@ -74,7 +74,7 @@ fn a_better_vote_is_adopted_and_passed_on() {
     let mut two = looking(2);
     assert_eq!(two.receive(1, 1, &notification_from(L, 1, 1, 5)), [], "a lower id with the same log is not better");
     assert_eq!(two.receive(1, 1, &notification_from(L, 1, 1, 6)), [(1, 1), (3, 1)], "a longer log is better");
-    let epoch = Notification { peer_epoch: 4, ..notification_from(L, 3, 1, 1) };
+    let epoch = VoteNotification { peer_epoch: 4, ..notification_from(L, 3, 1, 1) };
     assert_eq!(two.receive(2, 3, &epoch), [(1, 3), (3, 3)], "a later epoch beats any log");
 }
 
@@ -128,7 +128,7 @@ fn votes_from_and_for_non_voters_are_ignored() {
     two.receive(1, 1, &notification_from(L, 9, 1, 9));
     two.receive(1, 1, &notification_from(L, NO_CANDIDATE, 1, 9));
     assert_eq!((two.winner(500), two.election.vote.leader), (None, 2), "votes for non-voters are ignored");
-    two.receive(1, 1, &Notification { zxid: Zxid(-1), ..notification_from(L, 2, 1, 5) });
+    two.receive(1, 1, &VoteNotification { zxid: Zxid(-1), ..notification_from(L, 2, 1, 5) });
     assert_eq!(two.winner(500), None);
 }
 
@@ -173,10 +173,10 @@ fn leader_is_joined_only_if_it_reports_leading() {
 #[test]
 fn followers_of_different_epochs_are_no_quorum() {
     let mut one = looking(1);
-    one.receive(1, 2, &Notification { peer_epoch: 2, ..notification_from(Following, 3, 9, 1) });
+    one.receive(1, 2, &VoteNotification { peer_epoch: 2, ..notification_from(Following, 3, 9, 1) });
     one.receive(2, 3, &notification_from(Leading, 3, 9, 1));
     assert_eq!(one.winner(900), None);
-    one.receive(3, 2, &Notification { peer_epoch: 0, version: 0, ..notification_from(Following, 3, 9, 1) });
+    one.receive(3, 2, &VoteNotification { peer_epoch: 0, version: 0, ..notification_from(Following, 3, 9, 1) });
     assert_eq!(one.winner(3), Some(3), "a 3.4 server does not send the epoch");
 }
 
@@ -195,14 +195,14 @@ fn an_observer_joins_and_is_not_counted() {
 #[test]
 fn leader_replies_only_to_looking_peers() {
     let mut three = looking(3);
-    let vote = Vote { leader: 3, zxid: Zxid::new(3, 5), round: 4, peer_epoch: 3 };
+    let vote = ElectionVote { leader: 3, zxid: Zxid::new(3, 5), round: 4, peer_epoch: 3 };
     three.election.finish(vote);
     three.election.established(5);
     three.take_sent();
     three.election.on_notification(9, Leading, 1, &notification_from(L, 1, 1, 5), &mut three.out);
     three.election.on_notification(9, Leading, 2, &notification_from(Following, 3, 4, 5), &mut three.out);
-    let answers: Vec<Output> = three.out.drain(..).collect();
-    let [Output::Notify { to: 1, notification }] = &answers[..] else { panic!("{answers:?}") };
+    let answers: Vec<ZabOutput> = three.out.drain(..).collect();
+    let [ZabOutput::Notify { to: 1, notification }] = &answers[..] else { panic!("{answers:?}") };
     assert_eq!((notification.state, notification.round, notification.peer_epoch), (Leading, 4, 5));
 }
 
@@ -231,29 +231,30 @@ fn a_server_without_weight_is_never_elected() {
     );
 }
 
-/// ZooKeeper ignores the round of an empty vote, and would keep voting for a candidate that has withdrawn.
+/// A pending member withdraws its candidacy with a lowest-ranked vote, not an empty one. ZooKeeper ignores the round of
+/// an empty vote, and would keep voting for the withdrawn candidate.
 #[test]
 fn pending_member_withdraws_with_a_lowest_ranked_vote() {
-    let active: Ensemble = VOTERS.parse().unwrap_or_default();
-    let mut members = Members::new(5, active.clone());
+    let active: EnsembleConfig = VOTERS.parse().unwrap_or_default();
+    let mut members = MembershipState::new(5, active.clone());
     let next = VOTERS.to_owned() + "server.5=e:1:2";
-    assert!(members.propose(Ensemble { version: 7, ..next.parse().unwrap_or_default() }));
-    let mut election = Election::new(&Config::new(5, active), &members);
+    assert!(members.propose(EnsembleConfig { version: 7, ..next.parse().unwrap_or_default() }));
+    let mut election = FastLeaderElection::new(&ZabConfig::new(5, active), &members);
     let mut out = VecDeque::new();
-    let mut votes = |election: &mut Election, now_ms| {
+    let mut votes = |election: &mut FastLeaderElection, now_ms| {
         election.tick(now_ms, &mut out);
         let vote = election.vote;
         assert!(
             out.drain(..)
-                .all(|sent| matches!(sent, Output::Notify { notification: it, .. } if it.leader == vote.leader))
+                .all(|sent| matches!(sent, ZabOutput::Notify { notification: it, .. } if it.leader == vote.leader))
         );
         (vote.round, vote.leader, vote.zxid)
     };
-    let has = (Zxid::new(3, 5), 3);
-    election.begin(0, 0, has, members.candidacy(true), &mut VecDeque::new());
+    let log_position = (Zxid::new(3, 5), 3);
+    election.begin(0, 0, log_position, members.candidacy(true), &mut VecDeque::new());
     assert_eq!(votes(&mut election, 0), (1, 1, Zxid::ZERO), "not a candidate in odd rounds");
-    election.begin(0, 0, has, members.candidacy(true), &mut VecDeque::new());
-    assert_eq!(votes(&mut election, 0), (2, 5, has.0));
+    election.begin(0, 0, log_position, members.candidacy(true), &mut VecDeque::new());
+    assert_eq!(votes(&mut election, 0), (2, 5, log_position.0));
     let later = election.due_ms().max(CANDIDACY_TIMEOUT_FACTOR * election.min_resend_ms);
     assert_eq!(votes(&mut election, later), (3, 1, Zxid::ZERO));
 }
@@ -272,7 +273,7 @@ fn reply_from_a_non_member_gets_no_reply() {
     for state in [Following, Leading, Observing] {
         assert_eq!(one.receive(2, 9, &notification_from(state, 2, 1, 5)), [], "{state:?}");
     }
-    // The same holds while this server is not LOOKING.
+    // A non-member that is not LOOKING also gets no reply while this server is following.
     one.election.on_notification(3, Following, 9, &notification_from(Leading, 9, 1, 5), &mut one.out);
     assert_eq!(one.take_sent(), []);
 }

@@ -5,9 +5,9 @@ use bytes::Bytes;
 
 use super::{DisconnectReason, Leader, LeaderPhase};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
-use crate::zab::{LinkId, Output, ProposeError, ServerId};
+use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
 
 impl Leader {
     /// Returns the zxid of the next proposal.
@@ -47,22 +47,22 @@ impl Leader {
         core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
-        packet: Packet,
+        packet: ZabPacket,
     ) -> Result<(), DisconnectReason> {
         match packet {
-            Packet::Ack { zxid } => self.on_ack(core, now_ms, link, zxid),
-            Packet::Ping { touches, .. } => {
+            ZabPacket::Ack { zxid } => self.on_ack(core, now_ms, link, zxid),
+            ZabPacket::Ping { touches, .. } => {
                 if let Some(touches) = touches.filter(|touches| !touches.is_empty()) {
-                    core.emit(Output::SessionsTouched(touches));
+                    core.emit(ZabOutput::SessionsTouched(touches));
                 }
                 Ok(())
             }
-            Packet::Request(request) => {
-                core.emit(Output::ForwardedRequest { link, request });
+            ZabPacket::Request(request) => {
+                core.emit(ZabOutput::ForwardedRequest { link, request });
                 Ok(())
             }
-            Packet::Revalidate { session, timeout_ms } => {
-                core.emit(Output::RevalidateSession { link, session, timeout_ms });
+            ZabPacket::Revalidate { session, timeout_ms } => {
+                core.emit(ZabOutput::RevalidateSession { link, session, timeout_ms });
                 Ok(())
             }
             // ZooKeeper also ignores unexpected packets here.
@@ -129,32 +129,32 @@ impl Leader {
 
     /// Replies to a forwarded `sync` after the learner has been sent the commits of all proposals made so far.
     pub(in crate::zab) fn answer_sync(&mut self, core: &mut PeerCore, link: LinkId) {
-        self.defer_reply(core, link, core.log.last(), Packet::Sync);
+        self.defer_reply(core, link, core.log.last(), ZabPacket::Sync);
     }
 
     /// Replies to a session revalidation after the learner has been sent all commits so far. Otherwise the learner
     /// could mistake a transaction from the session's previous connection for the response to a request on the new one.
     pub(in crate::zab) fn session_revalidated(&mut self, core: &mut PeerCore, link: LinkId, session: i64, valid: bool) {
-        self.defer_reply(core, link, core.log.delivered(), Packet::Revalidated { session, valid });
+        self.defer_reply(core, link, core.log.delivered(), ZabPacket::Revalidated { session, valid });
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
-    use super::super::HandlerStage;
+    use super::super::LearnerHandlerStage;
     use super::*;
-    use crate::zab::Config;
+    use crate::zab::ZabConfig;
     use crate::zab::epoch::Epochs;
-    use crate::zab::members::Members;
+    use crate::zab::members::MembershipState;
     use crate::zab::recent_log::RecentLog;
 
     const LINK: LinkId = 5;
 
     /// Returns an established leader of a two-member ensemble with one active follower.
     fn established_leader() -> (PeerCore, Leader) {
-        let config = Config::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
-        let members = Members::new(1, config.ensemble.clone());
+        let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
+        let members = MembershipState::new(1, config.ensemble.clone());
         let log = RecentLog::new(Zxid::new(1, 0), Vec::new(), 9, 99);
         let core = PeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
@@ -162,7 +162,7 @@ mod tests {
         leader.synced_members.extend([1, 2]);
         leader.on_accepted(&core, 0, LINK);
         let learner = leader.learners.get_mut(&LINK).unwrap();
-        (learner.id, learner.observer, learner.stage) = (2, false, HandlerStage::Active);
+        (learner.id, learner.observer, learner.stage) = (2, false, LearnerHandlerStage::Active);
         learner.feed.begin_after(core.log.last());
         (core, leader)
     }
@@ -176,10 +176,10 @@ mod tests {
         core.outputs.clear();
         leader.record_ack(&mut core, 1, second, 0);
         leader.record_ack(&mut core, 2, second, 0);
-        let sent: Vec<Packet> = std::mem::take(&mut core.outputs)
+        let sent: Vec<ZabPacket> = std::mem::take(&mut core.outputs)
             .into_iter()
-            .filter_map(|output| if let Output::Send { packet, .. } = output { Some(packet) } else { None })
+            .filter_map(|output| if let ZabOutput::Send { packet, .. } = output { Some(packet) } else { None })
             .collect();
-        assert_eq!(sent, [Packet::Commit { zxid: first }, Packet::Sync, Packet::Commit { zxid: second }]);
+        assert_eq!(sent, [ZabPacket::Commit { zxid: first }, ZabPacket::Sync, ZabPacket::Commit { zxid: second }]);
     }
 }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{DisconnectReason, HandlerStage, Leader, LeaderPhase};
+use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, Packet};
+use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::epoch::NO_HISTORY;
-use crate::zab::{LinkId, Output, RoleExit};
+use crate::zab::{LinkId, RoleExitReason, ZabOutput};
 
 /// The accepted epoch (-1) reported by a ZooKeeper member that has lost all its data.
 const NO_ACCEPTED_EPOCH: Zxid = Zxid::new(u32::MAX, 0);
@@ -21,7 +21,7 @@ impl Leader {
         zxid: Zxid,
         info: &LearnerInfo,
         observer: bool,
-    ) -> Result<Result<(), DisconnectReason>, RoleExit> {
+    ) -> Result<Result<(), DisconnectReason>, RoleExitReason> {
         let zxid = if zxid == NO_ACCEPTED_EPOCH { Zxid::ZERO } else { zxid };
         let accepted = zxid.epoch();
         if zxid.0 < 0 || !core.epochs.is_plausible(accepted) {
@@ -43,12 +43,12 @@ impl Leader {
         if decided && is_voter && accepted > self.epoch {
             // This voter can never follow the current epoch. Step down, so that the next epoch is chosen above the
             // voter's.
-            return Err(RoleExit::EpochSurpassed { epoch: self.epoch, accepted });
+            return Err(RoleExitReason::EpochSurpassed { epoch: self.epoch, accepted });
         }
         self.replace_older_link(core, link, info.server_id);
         self.defectors.remove(&info.server_id);
         if let Some(learner) = self.learners.get_mut(&link) {
-            (learner.id, learner.observer, learner.stage) = (info.server_id, observer, HandlerStage::Registered);
+            (learner.id, learner.observer, learner.stage) = (info.server_id, observer, LearnerHandlerStage::Registered);
             learner.members_version = info.config_version;
         }
         if let LeaderPhase::Discovery { accepted: known, highest } = &mut self.phase {
@@ -66,7 +66,7 @@ impl Leader {
     /// Closes any older connection with the same server id. A server has only one, so the older is dead even if no
     /// error was seen yet.
     fn replace_older_link(&mut self, core: &mut PeerCore, link: LinkId, id: i64) {
-        let older = self.links_where(|learner| learner.id == id && learner.stage != HandlerStage::Unidentified);
+        let older = self.links_where(|learner| learner.id == id && learner.stage != LearnerHandlerStage::Unidentified);
         for older in older.into_iter().filter(|older| *older != link) {
             tracing::warn!(
                 learner = id,
@@ -74,7 +74,7 @@ impl Leader {
                  have the same myid"
             );
             self.remove_learner(older);
-            core.emit(Output::Disconnect { link: older });
+            core.emit(ZabOutput::Disconnect { link: older });
         }
     }
 
@@ -91,9 +91,10 @@ impl Leader {
 
     /// Sends LEADERINFO to the registered learners, now that the leader's own `acceptedEpoch` is durable.
     pub(super) fn on_accepted_epoch_persisted(&mut self, core: &mut PeerCore, now_ms: u64) {
-        self.phase = LeaderPhase::AwaitingEpochAcks { by: BTreeMap::from([(core.config.server_id, core.log.last())]) };
+        self.phase =
+            LeaderPhase::AwaitingEpochAcks { accepted_by: BTreeMap::from([(core.config.server_id, core.log.last())]) };
         self.phase_deadline_ms = now_ms + core.config.init_ms();
-        for link in self.links_where(|learner| learner.stage == HandlerStage::Registered) {
+        for link in self.links_where(|learner| learner.stage == LearnerHandlerStage::Registered) {
             self.send_leader_info(core, link);
         }
         self.end_discovery(core);
@@ -101,8 +102,11 @@ impl Leader {
 
     fn send_leader_info(&mut self, core: &mut PeerCore, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.stage = HandlerStage::EpochProposed;
-            core.send(link, Packet::LeaderInfo { zxid: Zxid::new(self.epoch, 0), protocol_version: PROTOCOL_VERSION });
+            learner.stage = LearnerHandlerStage::EpochProposed;
+            core.send(
+                link,
+                ZabPacket::LeaderInfo { zxid: Zxid::new(self.epoch, 0), protocol_version: PROTOCOL_VERSION },
+            );
         }
     }
 
@@ -115,7 +119,7 @@ impl Leader {
         current_epoch: Option<i32>,
     ) -> Result<(), DisconnectReason> {
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
-        if let (LeaderPhase::AwaitingEpochAcks { by }, Some(current)) = (&mut self.phase, current_epoch) {
+        if let (LeaderPhase::AwaitingEpochAcks { accepted_by }, Some(current)) = (&mut self.phase, current_epoch) {
             // The leader's history must include every transaction held by any member of the quorum.
             let own = (core.epochs.current() as i32, core.log.last());
             if (current, last) > own {
@@ -124,10 +128,10 @@ impl Leader {
             // Do not count a member that lost its data: transactions it acknowledged may now exist only on members that
             // have not accepted the epoch yet.
             if last != NO_HISTORY && core.members.quorums().is_voter(learner.id) {
-                by.insert(learner.id, last);
+                accepted_by.insert(learner.id, last);
             }
         }
-        learner.stage = HandlerStage::EpochAcked { last };
+        learner.stage = LearnerHandlerStage::EpochAcked { last };
         self.end_discovery(core);
         if matches!(self.phase, LeaderPhase::Synchronization | LeaderPhase::Broadcast) {
             self.synchronize(core, now_ms, link);
@@ -138,8 +142,8 @@ impl Leader {
     /// Ends discovery if a quorum has accepted the epoch. From then on no older leader can commit, and this leader's
     /// history contains every committed transaction.
     fn end_discovery(&mut self, core: &mut PeerCore) {
-        if let LeaderPhase::AwaitingEpochAcks { by } = &self.phase
-            && core.members.has_epoch_quorum(by)
+        if let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase
+            && core.members.has_epoch_quorum(accepted_by)
         {
             let seq = core.set_current_epoch(self.epoch);
             core.assign_initial_version(self.epoch);

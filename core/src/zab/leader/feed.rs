@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{HandlerStage, Leader, LearnerHandler};
+use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::LogEntry;
-use crate::zab::{LinkId, Output, ServerId};
+use crate::zab::{LinkId, ServerId, ZabOutput};
 
 /// Estimated bytes of framing per transaction, in addition to its payload: the packet header and the COMMIT.
 const TXN_OVERHEAD_BYTES: usize = 64;
@@ -23,11 +23,11 @@ pub(super) struct LearnerFeed {
     pub(super) sent: Zxid,
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
     last_commit_sent: Zxid,
-    inflight: Inflight,
+    inflight: InflightBytes,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
     /// Replies held back until the commit of the paired zxid has been sent, oldest first.
-    deferred_replies: VecDeque<(Zxid, Packet)>,
+    deferred_replies: VecDeque<(Zxid, ZabPacket)>,
 }
 
 impl LearnerFeed {
@@ -40,12 +40,12 @@ impl LearnerFeed {
 /// Bytes in flight to a learner. `marked` has one count per outstanding `Flush` request; `unmarked` counts the bytes
 /// sent since the last request.
 #[derive(Debug, Default)]
-struct Inflight {
+struct InflightBytes {
     unmarked: usize,
     marked: VecDeque<usize>,
 }
 
-impl Inflight {
+impl InflightBytes {
     fn is_full(&self, limit: usize) -> bool {
         self.unmarked + self.marked.iter().sum::<usize>() >= limit
     }
@@ -77,7 +77,7 @@ impl Leader {
     pub(super) fn begin_feed(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
         let until = Some(core.history_end(self.is_established()));
         let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.stage = HandlerStage::CatchingUp { until, by_snapshot, begun: true };
+        learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true };
         learner.feed.begin_after(after);
         if by_snapshot {
             learner.add_inflight(core, link, core.config.max_inflight_bytes);
@@ -116,8 +116,9 @@ impl Leader {
     }
 
     /// Queues a reply for a learner, to be sent once the commit of `after` has been sent.
-    pub(super) fn defer_reply(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, packet: Packet) {
-        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == HandlerStage::Active) else {
+    pub(super) fn defer_reply(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, packet: ZabPacket) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == LearnerHandlerStage::Active)
+        else {
             return;
         };
         learner.feed.deferred_replies.push_back((after, packet));
@@ -127,7 +128,7 @@ impl Leader {
     /// Returns the number of forwarded `sync` requests that await a reply.
     pub(super) fn pending_syncs(&self) -> usize {
         let deferred_replies = self.learners.values().flat_map(|learner| &learner.feed.deferred_replies);
-        deferred_replies.filter(|(_, packet)| matches!(packet, Packet::Sync)).count()
+        deferred_replies.filter(|(_, packet)| matches!(packet, ZabPacket::Sync)).count()
     }
 
     /// Asks the log window to retain the entries that some learner has not been sent yet.
@@ -143,7 +144,7 @@ impl LearnerHandler {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
             let until = match self.stage {
-                HandlerStage::CatchingUp { until, .. } => until.unwrap_or_else(|| core.log.base()),
+                LearnerHandlerStage::CatchingUp { until, .. } => until.unwrap_or_else(|| core.log.base()),
                 _ if self.observer => core.log.delivered(),
                 _ => core.log.last(),
             };
@@ -161,23 +162,23 @@ impl LearnerHandler {
     /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
     pub(super) fn request_log_read(&mut self, core: &mut PeerCore, link: LinkId) {
         self.feed.is_reading_log = true;
-        let begun = !matches!(self.stage, HandlerStage::CatchingUp { begun: false, .. });
-        core.emit(Output::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
+        let begun = !matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: false, .. });
+        core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
     }
 
     /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
     /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
     fn send_new_leader_if_caught_up(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
-        let HandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
+        let LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
         if until.is_none() && self.feed.sent >= core.log.base() {
             *until = Some(core.history_end(context.is_established));
         }
         if until.is_none_or(|until| self.feed.sent < until) {
             return;
         }
-        self.stage = HandlerStage::NewLeaderSent { by_snapshot: *by_snapshot };
+        self.stage = LearnerHandlerStage::NewLeaderSent { by_snapshot: *by_snapshot };
         let config = Some(core.members.config_for_new_leader(context.is_established).to_string().into());
-        core.send(link, Packet::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
+        core.send(link, ZabPacket::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
     }
 
     /// Sends one transaction: as PROPOSAL and COMMIT during sync, as INFORM to an observer, or as PROPOSAL to a
@@ -186,30 +187,30 @@ impl LearnerHandler {
         let LogEntry { zxid, payload } = entry;
         let bytes = payload.len() + TXN_OVERHEAD_BYTES;
         self.feed.sent = zxid;
-        if matches!(self.stage, HandlerStage::CatchingUp { .. }) {
+        if matches!(self.stage, LearnerHandlerStage::CatchingUp { .. }) {
             self.feed.last_commit_sent = zxid;
-            core.send(link, Packet::Proposal { zxid, payload });
-            core.send(link, Packet::Commit { zxid });
+            core.send(link, ZabPacket::Proposal { zxid, payload });
+            core.send(link, ZabPacket::Commit { zxid });
         } else if self.observer {
             self.feed.last_commit_sent = zxid;
             core.send(
                 link,
                 match context.designated.get(&zxid).copied() {
-                    None => Packet::Inform { zxid, payload },
-                    Some(designated_leader) => Packet::InformAndActivate { zxid, designated_leader, payload },
+                    None => ZabPacket::Inform { zxid, payload },
+                    Some(designated_leader) => ZabPacket::InformAndActivate { zxid, designated_leader, payload },
                 },
             );
             self.send_due_replies(core, link);
         } else {
             self.awaiting_ack_since_ms.get_or_insert(core.now_ms);
-            core.send(link, Packet::Proposal { zxid, payload });
+            core.send(link, ZabPacket::Proposal { zxid, payload });
         }
         self.add_inflight(core, link, bytes);
     }
 
     fn add_inflight(&mut self, core: &mut PeerCore, link: LinkId, bytes: usize) {
         if self.feed.inflight.add(bytes, core.config.max_inflight_bytes) {
-            core.emit(Output::Flush { link });
+            core.emit(ZabOutput::Flush { link });
         }
     }
 
@@ -228,8 +229,8 @@ impl LearnerHandler {
             core.send(
                 link,
                 match context.designated.get(&zxid).copied() {
-                    None => Packet::Commit { zxid },
-                    Some(designated_leader) => Packet::CommitAndActivate { zxid, designated_leader },
+                    None => ZabPacket::Commit { zxid },
+                    Some(designated_leader) => ZabPacket::CommitAndActivate { zxid, designated_leader },
                 },
             );
             // Reply before the next COMMIT: a write issued after a `sync` must not complete before the `sync` does.
@@ -251,7 +252,7 @@ mod tests {
 
     #[test]
     fn flush_is_outstanding_while_inflight_limit_is_reached() {
-        let (limit, mut inflight) = (100, Inflight::default());
+        let (limit, mut inflight) = (100, InflightBytes::default());
         assert!(!inflight.add(49, limit) && inflight.add(1, limit) && !inflight.is_full(limit));
         assert!(!inflight.add(49, limit) && !inflight.is_full(limit));
         assert!(inflight.add(1000, limit) && inflight.is_full(limit), "a single packet may exceed the limit");

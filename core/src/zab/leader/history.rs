@@ -4,9 +4,9 @@
 
 use super::feed::FeedContext;
 use super::synchronization::TOO_MANY_SYNCS;
-use super::{HandlerStage, Leader};
+use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
 use crate::zab::epoch::NO_HISTORY;
 use crate::zab::recent_log::{LogEntry, follows};
@@ -29,7 +29,7 @@ impl Leader {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.stage = HandlerStage::CatchingUp { until: None, by_snapshot: false, begun: false };
+            learner.stage = LearnerHandlerStage::CatchingUp { until: None, by_snapshot: false, begun: false };
             learner.feed.sent = after;
             learner.request_log_read(core, link);
         }
@@ -51,10 +51,15 @@ impl Leader {
             return self.on_no_history(core, now_ms, link);
         }
         learner.feed.is_reading_log = false;
-        if let HandlerStage::CatchingUp { begun: begun @ false, .. } = &mut learner.stage {
+        if let LearnerHandlerStage::CatchingUp { begun: begun @ false, .. } = &mut learner.stage {
             *begun = true;
-            tracing::info!(learner = learner.id, link, after = %learner.feed.sent, "syncing learner from the on-disk log");
-            core.send(link, Packet::Diff { zxid });
+            tracing::info!(
+                learner = learner.id,
+                link,
+                after = %learner.feed.sent,
+                "syncing learner from the on-disk log"
+            );
+            core.send(link, ZabPacket::Diff { zxid });
         }
         for entry in entries {
             learner.send_entry(core, link, entry, &context);
@@ -70,14 +75,14 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
         learner.feed.is_reading_log = false;
         self.needs_snapshot.insert(learner.id);
-        if !matches!(learner.stage, HandlerStage::CatchingUp { begun: false, .. }) {
+        if !matches!(learner.stage, LearnerHandlerStage::CatchingUp { begun: false, .. }) {
             return self.disconnect_learner(
                 core,
                 link,
                 "the on-disk log is missing transactions that the learner needs",
             );
         }
-        learner.stage = HandlerStage::EpochAcked { last: learner.feed.sent };
+        learner.stage = LearnerHandlerStage::EpochAcked { last: learner.feed.sent };
         self.record_activity(core, now_ms, link);
         self.synchronize(core, now_ms, link);
     }

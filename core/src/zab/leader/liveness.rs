@@ -1,30 +1,30 @@
 //! The leader's view of learner health: pings, timeouts, the quorum check, and statistics for monitoring.
 
-use super::{HandlerStage, Leader, LeaderPhase, LearnerHandler};
+use super::{Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
-use crate::zab::{RoleExit, ServerId};
+use crate::zab::{RoleExitReason, ServerId};
 
 impl Leader {
     pub(in crate::zab) fn due_ms(&self) -> u64 {
         if self.is_standalone() {
             return u64::MAX;
         }
-        let step = if self.is_established() { self.check_at_ms } else { self.phase_deadline_ms };
-        let silent = self.learners.values().map(|learner| learner.timeout_at_ms).min().unwrap_or(u64::MAX);
-        step.min(self.ping_at_ms).min(silent)
+        let next_check_ms = if self.is_established() { self.check_at_ms } else { self.phase_deadline_ms };
+        let learner_timeout_ms = self.learners.values().map(|learner| learner.timeout_at_ms).min().unwrap_or(u64::MAX);
+        next_check_ms.min(self.ping_at_ms).min(learner_timeout_ms)
     }
 
-    pub(in crate::zab) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+    pub(in crate::zab) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         if !self.is_established() && now_ms >= self.phase_deadline_ms {
-            return Err(RoleExit::NoQuorumInTime);
+            return Err(RoleExitReason::NoQuorumInTime);
         }
         if now_ms >= self.ping_at_ms {
             self.ping_at_ms = now_ms + core.config.tick_ms / 2;
             self.disconnect_slow_learners(core, now_ms);
             for link in self.links_where(LearnerHandler::is_in_broadcast) {
-                core.send(link, Packet::Ping { zxid: self.broadcast.last_proposed(), touches: None });
+                core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });
             }
         }
         for link in self.links_where(|learner| now_ms >= learner.timeout_at_ms) {
@@ -42,7 +42,7 @@ impl Leader {
     fn disconnect_slow_learners(&mut self, core: &mut PeerCore, now_ms: u64) {
         let limit = core.config.sync_ms();
         let slow = self.links_where(|learner| {
-            learner.stage == HandlerStage::Active
+            learner.stage == LearnerHandlerStage::Active
                 && learner.awaiting_ack_since_ms.is_some_and(|since| now_ms >= since + limit)
         });
         for link in slow {
@@ -53,10 +53,10 @@ impl Leader {
     /// Records that a voter has started a later election round. Steps down if the leader is not established and the
     /// remaining voters cannot form a quorum. Waiting for `initLimit` would only keep this server out of the next
     /// election, which may need its vote or its history.
-    pub(in crate::zab) fn on_voter_defected(&mut self, core: &PeerCore, by: ServerId) -> Result<(), RoleExit> {
-        self.defectors.insert(by);
+    pub(in crate::zab) fn on_voter_defected(&mut self, core: &PeerCore, voter: ServerId) -> Result<(), RoleExitReason> {
+        self.defectors.insert(voter);
         let quorum_possible = core.members.quorums().are_met(|id| !self.defectors.contains(&id));
-        if self.is_established() || quorum_possible { Ok(()) } else { Err(RoleExit::VotersDefected) }
+        if self.is_established() || quorum_possible { Ok(()) } else { Err(RoleExitReason::VotersDefected) }
     }
 
     /// Steps down if the leader has lost its quorum, since another leader may be about to be elected.
@@ -64,7 +64,7 @@ impl Leader {
     /// Synced followers count. A follower that is still syncing counts for as long as its sync takes, but only if it
     /// connected within `initLimit` of the last time a synced quorum existed. Otherwise followers that keep
     /// reconnecting without finishing a sync would sustain a leader that cannot commit.
-    fn check_quorum(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+    fn check_quorum(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         debug_assert!(matches!(self.phase, LeaderPhase::Broadcast));
         let me = core.config.server_id;
         let is_met = |follows: &dyn Fn(&LearnerHandler) -> bool| {
@@ -80,7 +80,7 @@ impl Leader {
         let may_follow = |learner: &LearnerHandler| {
             learner.is_synced() || (learner.is_syncing_follower() && learner.connected_at_ms <= until_ms)
         };
-        if is_met(&may_follow) { Ok(()) } else { Err(RoleExit::LostQuorum) }
+        if is_met(&may_follow) { Ok(()) } else { Err(RoleExitReason::LostQuorum) }
     }
 }
 
@@ -89,7 +89,9 @@ impl LearnerHandler {
     fn is_syncing_follower(&self) -> bool {
         let lacks_history = matches!(
             self.stage,
-            HandlerStage::EpochAcked { .. } | HandlerStage::CatchingUp { .. } | HandlerStage::NewLeaderSent { .. }
+            LearnerHandlerStage::EpochAcked { .. }
+                | LearnerHandlerStage::CatchingUp { .. }
+                | LearnerHandlerStage::NewLeaderSent { .. }
         );
         !self.observer && lacks_history
     }
@@ -117,7 +119,7 @@ impl Leader {
             pending_syncs: self.pending_syncs(),
             ..LearnerStats::default()
         };
-        for learner in self.learners.values().filter(|learner| learner.stage == HandlerStage::Active) {
+        for learner in self.learners.values().filter(|learner| learner.stage == LearnerHandlerStage::Active) {
             match (learner.observer, is_voter(learner.id)) {
                 (true, _) => learner_stats.synced_observers.push((learner.id, learner.feed.sent)),
                 (false, true) => learner_stats.synced_followers += 1,

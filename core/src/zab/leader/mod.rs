@@ -20,16 +20,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::broadcast::ProposalTracker;
 use super::core::PeerCore;
-use super::{LinkId, Output, RoleExit, ServerId, WriteSeq};
+use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use feed::LearnerFeed;
 
 pub use liveness::LearnerStats;
 
 /// A learner's progress through discovery and sync, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum HandlerStage {
+enum LearnerHandlerStage {
     /// Connected, but no FOLLOWERINFO or OBSERVERINFO was received yet.
     Unidentified,
     /// The learner has identified itself. LEADERINFO was not sent yet.
@@ -56,7 +56,7 @@ struct LearnerHandler {
     observer: bool,
     /// The version of the learner's active configuration.
     members_version: i64,
-    stage: HandlerStage,
+    stage: LearnerHandlerStage,
     /// The time at which the learner connected.
     connected_at_ms: u64,
     timeout_at_ms: u64,
@@ -70,27 +70,29 @@ struct LearnerHandler {
 impl LearnerHandler {
     /// Returns whether the learner has been sent NEWLEADER and so receives new transactions and pings.
     fn is_in_broadcast(&self) -> bool {
-        matches!(self.stage, HandlerStage::NewLeaderSent { .. } | HandlerStage::Synced | HandlerStage::Active)
+        matches!(
+            self.stage,
+            LearnerHandlerStage::NewLeaderSent { .. } | LearnerHandlerStage::Synced | LearnerHandlerStage::Active
+        )
     }
 
     /// Returns whether the learner's feed has started.
     fn is_fed(&self) -> bool {
-        self.is_in_broadcast() || matches!(self.stage, HandlerStage::CatchingUp { begun: true, .. })
+        self.is_in_broadcast() || matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: true, .. })
     }
 
     /// Returns whether a SNAP sync (`by_snapshot`) or a DIFF/TRUNC sync (otherwise) is in progress.
     fn is_syncing(&self, by_snapshot: bool) -> bool {
         match self.stage {
-            HandlerStage::NewLeaderSent { by_snapshot: has } | HandlerStage::CatchingUp { by_snapshot: has, .. } => {
-                has == by_snapshot
-            }
+            LearnerHandlerStage::NewLeaderSent { by_snapshot: has }
+            | LearnerHandlerStage::CatchingUp { by_snapshot: has, .. } => has == by_snapshot,
             _ => false,
         }
     }
 
     /// Returns whether this is a follower that has finished syncing and acknowledges proposals.
     fn is_synced(&self) -> bool {
-        !self.observer && matches!(self.stage, HandlerStage::Synced | HandlerStage::Active)
+        !self.observer && matches!(self.stage, LearnerHandlerStage::Synced | LearnerHandlerStage::Active)
     }
 }
 
@@ -104,9 +106,9 @@ enum LeaderPhase {
     PersistingAcceptedEpoch {
         seq: WriteSeq,
     },
-    /// Waiting for ACKEPOCH from a quorum. `by` maps each member that accepted the epoch to its last zxid.
+    /// Waiting for ACKEPOCH from a quorum. `accepted_by` maps each member that accepted the epoch to its last zxid.
     AwaitingEpochAcks {
-        by: BTreeMap<ServerId, Zxid>,
+        accepted_by: BTreeMap<ServerId, Zxid>,
     },
     PersistingCurrentEpoch {
         seq: WriteSeq,
@@ -213,7 +215,7 @@ impl Leader {
             id: 0,
             observer: true,
             members_version: 0,
-            stage: HandlerStage::Unidentified,
+            stage: LearnerHandlerStage::Unidentified,
             connected_at_ms: now_ms,
             timeout_at_ms: now_ms + core.config.init_ms(),
             feed: LearnerFeed::default(),
@@ -225,7 +227,7 @@ impl Leader {
 
     pub(super) fn link_closed(&mut self, link: LinkId) {
         if let Some(LearnerHandler { id, observer, stage, .. }) = self.remove_learner(link)
-            && stage != HandlerStage::Unidentified
+            && stage != LearnerHandlerStage::Unidentified
         {
             tracing::warn!(learner = id, observer, link, "learner connection closed");
         }
@@ -233,7 +235,7 @@ impl Leader {
 
     fn remove_learner(&mut self, link: LinkId) -> Option<LearnerHandler> {
         let learner = self.learners.remove(&link)?;
-        if matches!(learner.stage, HandlerStage::CatchingUp { begun: false, .. }) {
+        if matches!(learner.stage, LearnerHandlerStage::CatchingUp { begun: false, .. }) {
             // The learner gave up while the on-disk log was being searched, and would time out again. Use a snapshot
             // next time.
             self.needs_snapshot.insert(learner.id);
@@ -246,31 +248,31 @@ impl Leader {
         core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
-        packet: Packet,
-    ) -> Result<(), RoleExit> {
+        packet: ZabPacket,
+    ) -> Result<(), RoleExitReason> {
         let Some(learner) = self.learners.get(&link) else { return Ok(()) };
         let stage = learner.stage;
         let result = match (stage, packet) {
-            (HandlerStage::Unidentified, Packet::FollowerInfo { zxid, info }) => {
+            (LearnerHandlerStage::Unidentified, ZabPacket::FollowerInfo { zxid, info }) => {
                 self.register(core, link, zxid, &info, false)?
             }
-            (HandlerStage::Unidentified, Packet::ObserverInfo { zxid, info }) => {
+            (LearnerHandlerStage::Unidentified, ZabPacket::ObserverInfo { zxid, info }) => {
                 self.register(core, link, zxid, &info, true)?
             }
-            (HandlerStage::EpochProposed, Packet::AckEpoch { zxid, current_epoch }) => {
+            (LearnerHandlerStage::EpochProposed, ZabPacket::AckEpoch { zxid, current_epoch }) => {
                 self.on_ack_epoch(core, now_ms, link, zxid, current_epoch)
             }
-            (HandlerStage::NewLeaderSent { .. }, Packet::Ack { zxid }) => {
+            (LearnerHandlerStage::NewLeaderSent { .. }, ZabPacket::Ack { zxid }) => {
                 self.on_new_leader_ack(core, now_ms, link, zxid)
             }
-            (HandlerStage::Synced | HandlerStage::Active, packet) => {
+            (LearnerHandlerStage::Synced | LearnerHandlerStage::Active, packet) => {
                 self.on_broadcast_packet(core, now_ms, link, packet)
             }
             _ => Err("unexpected packet from learner"),
         };
         match result {
             Ok(()) => self.record_activity(core, now_ms, link),
-            Err(why) => self.disconnect_learner(core, link, why),
+            Err(reason) => self.disconnect_learner(core, link, reason),
         }
         Ok(())
     }
@@ -279,7 +281,7 @@ impl Leader {
     pub(super) fn record_activity(&mut self, core: &PeerCore, now_ms: u64, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link) {
             // ZooKeeper learners do not reply to PING before UPTODATE, so `initLimit` applies until then.
-            let active = learner.stage == HandlerStage::Active;
+            let active = learner.stage == LearnerHandlerStage::Active;
             learner.timeout_at_ms = now_ms + if active { core.config.sync_ms() } else { core.config.init_ms() };
             let timeout_at_ms = learner.timeout_at_ms;
             if matches!(self.phase, LeaderPhase::Synchronization) && self.has_syncing_quorum(core) {
@@ -315,10 +317,10 @@ impl Leader {
         }
     }
 
-    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, why: DisconnectReason) {
+    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, reason: DisconnectReason) {
         if let Some(learner) = self.remove_learner(link) {
-            tracing::warn!(learner = learner.id, link, why, "disconnecting learner");
-            core.emit(Output::Disconnect { link });
+            tracing::warn!(learner = learner.id, link, reason, "disconnecting learner");
+            core.emit(ZabOutput::Disconnect { link });
         }
     }
 
@@ -333,18 +335,18 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
     use crate::zab::epoch::Epochs;
-    use crate::zab::members::Members;
+    use crate::zab::members::MembershipState;
     use crate::zab::recent_log::RecentLog;
-    use crate::zab::{Config, Peer, ProposeError, Recovered};
+    use crate::zab::{ProposeError, RecoveredZabState, ZabConfig, ZabPeer};
 
-    fn single_member_config() -> Config {
-        Config::new(1, "server.1=a:1:2".parse().unwrap())
+    fn single_member_config() -> ZabConfig {
+        ZabConfig::new(1, "server.1=a:1:2".parse().unwrap())
     }
 
     #[test]
     fn exhausted_counter_ends_the_epoch_unless_standalone() {
         let config = single_member_config();
-        let members = Members::new(1, config.ensemble.clone());
+        let members = MembershipState::new(1, config.ensemble.clone());
         let log = RecentLog::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
         let mut core = PeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
@@ -360,9 +362,9 @@ mod tests {
     #[test]
     fn only_a_leader_proposes() {
         let log = RecentLog::new(Zxid::ZERO, Vec::new(), 9, 99);
-        let mut peer = Peer::new(
+        let mut peer = ZabPeer::new(
             single_member_config(),
-            Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO },
+            RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO },
             0,
         )
         .unwrap();

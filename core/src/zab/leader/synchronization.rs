@@ -1,13 +1,13 @@
 //! The leader's synchronization phase: syncs learners to its history, and becomes established once a quorum has that
 //! history.
 
-use super::{DisconnectReason, HandlerStage, Leader, LeaderPhase, LearnerHandler};
+use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
 use crate::zab::core::PeerCore;
 use crate::zab::sync_plan::{SyncPlan, plan};
-use crate::zab::{LinkId, Output, Role, ServerId};
+use crate::zab::{LinkId, ServerId, ZabOutput, ZabRole};
 
 /// The reason for disconnecting an observer when the concurrent sync limit is reached.
 pub(super) const TOO_MANY_SYNCS: DisconnectReason = "too many concurrent learner syncs";
@@ -25,15 +25,16 @@ impl Leader {
 
     /// Starts syncing one learner. Outstanding and new proposals are sent after the history.
     pub(super) fn synchronize(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
-        let Some(LearnerHandler { id, observer, stage: HandlerStage::EpochAcked { last }, members_version, .. }) =
-            self.learners.get(&link)
+        let Some(LearnerHandler {
+            id, observer, stage: LearnerHandlerStage::EpochAcked { last }, members_version, ..
+        }) = self.learners.get(&link)
         else {
             return;
         };
         let (id, observer, last, members_version) = (*id, *observer, *last, *members_version);
         let established = self.is_established();
         let history_end = core.history_end(established);
-        let plan = if last > history_end && core.log.has(last) {
+        let plan = if last > history_end && core.log.contains(last) {
             // The learner's log includes proposals that are still outstanding.
             if self.synced_members.contains(&id) && !observer {
                 // The learner may have acknowledged these proposals, so they must not be truncated. Count them as
@@ -82,7 +83,7 @@ impl Leader {
     /// Syncs the learners that have accepted the epoch but had to wait, either for the synchronization phase or for
     /// the commit of outstanding proposals in their logs.
     pub(super) fn resume_waiting(&mut self, core: &mut PeerCore, now_ms: u64) {
-        for link in self.links_where(|handler| matches!(handler.stage, HandlerStage::EpochAcked { .. })) {
+        for link in self.links_where(|handler| matches!(handler.stage, LearnerHandlerStage::EpochAcked { .. })) {
             self.synchronize(core, now_ms, link);
         }
     }
@@ -104,7 +105,7 @@ impl Leader {
         if zxid != Zxid::new(self.epoch, 0) {
             return Err("learner acknowledged NEWLEADER with the wrong epoch");
         }
-        handler.stage = HandlerStage::Synced;
+        handler.stage = LearnerHandlerStage::Synced;
         self.synced_members.insert(handler.id);
         self.needs_snapshot.remove(&handler.id);
         if matches!(self.phase, LeaderPhase::Broadcast) {
@@ -127,18 +128,18 @@ impl Leader {
         core.activate_members(Zxid::new(self.epoch, 0));
         self.broadcast = ProposalTracker::new(Zxid::new(self.epoch, 0));
         self.had_quorum_ms = now_ms;
-        core.emit(Output::RoleChanged(Role::Leading { epoch: self.epoch }));
-        for link in self.links_where(|handler| handler.stage == HandlerStage::Synced) {
+        core.emit(ZabOutput::RoleChanged(ZabRole::Leading { epoch: self.epoch }));
+        for link in self.links_where(|handler| handler.stage == LearnerHandlerStage::Synced) {
             self.activate(core, now_ms, link);
         }
     }
 
     fn activate(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
         if let Some(handler) = self.learners.get_mut(&link) {
-            handler.stage = HandlerStage::Active;
+            handler.stage = LearnerHandlerStage::Active;
             let awaits_ack = !handler.observer && handler.feed.sent > core.log.delivered();
             handler.awaiting_ack_since_ms = awaits_ack.then_some(now_ms);
-            core.send(link, Packet::UpToDate);
+            core.send(link, ZabPacket::UpToDate);
         }
         self.record_activity(core, now_ms, link);
     }
@@ -149,16 +150,16 @@ fn open_sync(core: &mut PeerCore, (learner, link): (ServerId, LinkId), plan: Syn
     tracing::info!(learner, link, ?plan, "syncing learner");
     match plan {
         SyncPlan::Diff { from } => {
-            core.send(link, Packet::Diff { zxid: history_end });
+            core.send(link, ZabPacket::Diff { zxid: history_end });
             from
         }
         SyncPlan::Trunc { to } => {
-            core.send(link, Packet::Trunc { zxid: to });
+            core.send(link, ZabPacket::Trunc { zxid: to });
             to
         }
         SyncPlan::Snap => {
             let zxid = core.log.delivered();
-            core.emit(Output::SendSnapshot { link, zxid });
+            core.emit(ZabOutput::SendSnapshot { link, zxid });
             zxid
         }
     }

@@ -3,21 +3,21 @@
 
 use super::Learner;
 use crate::wire::Zxid;
-use crate::wire::quorum::Packet;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::follows;
-use crate::zab::{Output, RoleExit};
+use crate::zab::{RoleExitReason, ZabOutput};
 
 impl Learner {
-    pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: Packet) -> Result<(), RoleExit> {
+    pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
-            Packet::Ping { zxid, .. } => self.pong(core, zxid),
-            Packet::Revalidated { session, valid } => core.emit(Output::SessionRevalidated { session, valid }),
-            Packet::Sync => core.emit(Output::Synced),
+            ZabPacket::Ping { zxid, .. } => self.reply_to_ping(core, zxid),
+            ZabPacket::Revalidated { session, valid } => core.emit(ZabOutput::SessionRevalidated { session, valid }),
+            ZabPacket::Sync => core.emit(ZabOutput::Synced),
             other if self.observer => return self.observe(core, other),
-            Packet::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload)?,
-            Packet::Commit { zxid } => self.commit(core, zxid)?,
-            Packet::CommitAndActivate { zxid, designated_leader } => {
+            ZabPacket::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload)?,
+            ZabPacket::Commit { zxid } => self.commit(core, zxid)?,
+            ZabPacket::CommitAndActivate { zxid, designated_leader } => {
                 self.designated = Some(designated_leader);
                 self.commit(core, zxid)?;
             }
@@ -28,9 +28,9 @@ impl Learner {
     }
 
     /// Handles a COMMIT. Commits must arrive one at a time, in proposal order.
-    pub(in crate::zab) fn commit(&mut self, core: &mut PeerCore, zxid: Zxid) -> Result<(), RoleExit> {
+    pub(in crate::zab) fn commit(&mut self, core: &mut PeerCore, zxid: Zxid) -> Result<(), RoleExitReason> {
         if zxid > self.matched || !follows(self.committed, zxid) {
-            return Err(RoleExit::CommitWithoutProposal(zxid));
+            return Err(RoleExitReason::CommitWithoutProposal(zxid));
         }
         self.committed = zxid;
         core.commit(zxid);
@@ -43,16 +43,16 @@ impl Learner {
     pub(super) fn acknowledge(&mut self, core: &mut PeerCore) {
         while let Some(pending) = self.to_ack.pop_front_if(|pending| core.disk.is_persisted(pending.seq)) {
             if let Some(link) = self.link {
-                core.send(link, Packet::Ack { zxid: pending.zxid });
+                core.send(link, ZabPacket::Ack { zxid: pending.zxid });
             }
         }
     }
 
     /// Replies to a PING with the sessions touched since the last reply.
-    pub(super) fn pong(&self, core: &mut PeerCore, zxid: Zxid) {
+    pub(super) fn reply_to_ping(&self, core: &mut PeerCore, zxid: Zxid) {
         let touches = Some(core.take_touches());
         if let Some(link) = self.link {
-            core.send(link, Packet::Ping { zxid, touches });
+            core.send(link, ZabPacket::Ping { zxid, touches });
         }
     }
 }

@@ -3,10 +3,10 @@
 
 use super::{Learner, LearnerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, Packet};
+use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::epoch::{EpochVerdict, NO_HISTORY};
-use crate::zab::{LinkId, RoleExit};
+use crate::zab::{LinkId, RoleExitReason};
 
 impl Learner {
     pub(super) fn register(&mut self, core: &mut PeerCore, link: LinkId) {
@@ -17,25 +17,25 @@ impl Learner {
             config_version: core.members.current().version,
         };
         let packet =
-            if self.observer { Packet::ObserverInfo { zxid, info } } else { Packet::FollowerInfo { zxid, info } };
+            if self.observer { ZabPacket::ObserverInfo { zxid, info } } else { ZabPacket::FollowerInfo { zxid, info } };
         core.send(link, packet);
         self.stage = LearnerStage::Registered;
     }
 
-    pub(super) fn on_leader_info(&mut self, core: &mut PeerCore, packet: &Packet) -> Result<(), RoleExit> {
-        let Packet::LeaderInfo { zxid, .. } = *packet else {
-            return Err(RoleExit::Unexpected(packet.kind()));
+    pub(super) fn on_leader_info(&mut self, core: &mut PeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
+        let ZabPacket::LeaderInfo { zxid, .. } = *packet else {
+            return Err(RoleExitReason::Unexpected(packet.kind()));
         };
         let epoch = zxid.epoch();
         if zxid.counter() != 0 || !core.epochs.is_plausible(epoch) {
-            return Err(RoleExit::BadZxid(zxid));
+            return Err(RoleExitReason::BadZxid(zxid));
         }
         let (seq, newly_accepted) = match core.epochs.check_proposed(epoch) {
             EpochVerdict::Accept => (core.accept_epoch(epoch), true),
             // The epoch needs no write, but the last zxid reported in ACKEPOCH must still be durable.
             EpochVerdict::AlreadyAccepted => (core.disk.last_seq(), false),
             EpochVerdict::Stale => {
-                return Err(RoleExit::StaleLeader { proposed: epoch, accepted: core.epochs.accepted() });
+                return Err(RoleExitReason::StaleLeader { proposed: epoch, accepted: core.epochs.accepted() });
             }
         };
         self.epoch = epoch;
@@ -51,7 +51,7 @@ impl Learner {
         let current_epoch = (newly_accepted && core.epochs.has_history()).then(|| core.epochs.current() as i32);
         if let Some(link) = self.link {
             let zxid = if self.wants_snapshot { NO_HISTORY } else { core.advertised_last_zxid() };
-            core.send(link, Packet::AckEpoch { zxid, current_epoch });
+            core.send(link, ZabPacket::AckEpoch { zxid, current_epoch });
         }
     }
 }

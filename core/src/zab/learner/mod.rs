@@ -8,10 +8,10 @@ mod synchronization;
 use std::collections::VecDeque;
 
 use super::core::PeerCore;
-use super::{LinkId, Output, Role, RoleExit, ServerId, WriteSeq};
+use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{ForwardedRequest, Packet};
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::{ForwardedRequest, ZabPacket};
 
 /// The initial and maximum delay before reconnecting to the leader, in milliseconds. The delay doubles after each
 /// attempt.
@@ -78,14 +78,14 @@ pub(super) struct Learner {
     /// Whether this learner needs a SNAP sync because the leader's TRUNC goes below the oldest local snapshot.
     wants_snapshot: bool,
     /// The configuration stored in the snapshot being received.
-    snapshot_members: Option<Ensemble>,
+    snapshot_members: Option<EnsembleConfig>,
     /// The leader designated by the last committed reconfiguration.
     pub(super) designated: Option<ServerId>,
 }
 
 impl Learner {
     pub(super) fn new(core: &mut PeerCore, now_ms: u64, leader: ServerId) -> Self {
-        core.emit(Output::Connect { leader });
+        core.emit(ZabOutput::Connect { leader });
         Learner {
             leader,
             observer: core.members.observes(),
@@ -128,7 +128,7 @@ impl Learner {
 
     pub(super) fn connected(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId, leader: ServerId) {
         if leader != self.leader || self.link.is_some() {
-            core.emit(Output::Disconnect { link });
+            core.emit(ZabOutput::Disconnect { link });
             return;
         }
         self.link = Some(link);
@@ -137,28 +137,38 @@ impl Learner {
     }
 
     /// Handles a failed connection attempt. `leader_down` means that the leader's election port is also unreachable.
-    pub(super) fn connect_failed(&mut self, now_ms: u64, leader: ServerId, leader_down: bool) -> Result<(), RoleExit> {
+    pub(super) fn connect_failed(
+        &mut self,
+        now_ms: u64,
+        leader: ServerId,
+        leader_down: bool,
+    ) -> Result<(), RoleExitReason> {
         match self.stage {
             LearnerStage::Connecting { .. } if leader == self.leader => {
-                self.schedule_reconnect(now_ms, leader_down, RoleExit::Unreachable)
+                self.schedule_reconnect(now_ms, leader_down, RoleExitReason::Unreachable)
             }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn link_closed(&mut self, now_ms: u64, link: LinkId, leader_down: bool) -> Result<(), RoleExit> {
+    pub(super) fn link_closed(&mut self, now_ms: u64, link: LinkId, leader_down: bool) -> Result<(), RoleExitReason> {
         if self.link != Some(link) {
             return Ok(());
         }
         if self.stage != LearnerStage::Registered {
-            return Err(RoleExit::LinkClosed);
+            return Err(RoleExitReason::LinkClosed);
         }
-        // The leader may not have finished its own election yet, so retry.
+        // The leader closed the connection before LEADERINFO. It may not have finished its own election yet, so retry.
         self.link = None;
-        self.schedule_reconnect(now_ms, leader_down, RoleExit::LinkClosed)
+        self.schedule_reconnect(now_ms, leader_down, RoleExitReason::LinkClosed)
     }
 
-    fn schedule_reconnect(&mut self, now_ms: u64, leader_down: bool, otherwise: RoleExit) -> Result<(), RoleExit> {
+    fn schedule_reconnect(
+        &mut self,
+        now_ms: u64,
+        leader_down: bool,
+        otherwise: RoleExitReason,
+    ) -> Result<(), RoleExitReason> {
         if self.connect_attempts >= if leader_down { MAX_CONNECT_ATTEMPTS_IF_DOWN } else { MAX_CONNECT_ATTEMPTS } {
             return Err(otherwise);
         }
@@ -178,8 +188,8 @@ impl Learner {
         core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
-        packet: Packet,
-    ) -> Result<(), RoleExit> {
+        packet: ZabPacket,
+    ) -> Result<(), RoleExitReason> {
         if self.link != Some(link) {
             return Ok(());
         }
@@ -193,10 +203,10 @@ impl Learner {
             LearnerStage::Active => self.on_broadcast_packet(core, packet),
             LearnerStage::Connecting { .. }
             | LearnerStage::PersistingAcceptedEpoch { .. }
-            | LearnerStage::ReceivingSnapshot { .. } => Err(RoleExit::Unexpected(packet.kind())),
+            | LearnerStage::ReceivingSnapshot { .. } => Err(RoleExitReason::Unexpected(packet.kind())),
         };
-        if let Err(why @ RoleExit::TruncBelowOldestSnapshot { .. }) = result {
-            return self.request_snapshot(core, now_ms, why);
+        if let Err(reason @ RoleExitReason::TruncBelowOldestSnapshot { .. }) = result {
+            return self.request_snapshot(core, now_ms, reason);
         }
         result?;
         // The packet may have changed the stage, which determines whether `initLimit` or `syncLimit` applies.
@@ -209,10 +219,15 @@ impl Learner {
     ///
     /// No local data has been changed yet. The leader's quorum may depend on this member's first ACKEPOCH, which
     /// reported its full log, so the log is kept until the snapshot arrives.
-    fn request_snapshot(&mut self, core: &mut PeerCore, now_ms: u64, why: RoleExit) -> Result<(), RoleExit> {
-        let Some(link) = self.link.take().filter(|_| !self.wants_snapshot) else { return Err(why) };
-        tracing::warn!(%why, "cannot truncate the log as the leader requested; requesting a snapshot");
-        core.emit(Output::Disconnect { link });
+    fn request_snapshot(
+        &mut self,
+        core: &mut PeerCore,
+        now_ms: u64,
+        reason: RoleExitReason,
+    ) -> Result<(), RoleExitReason> {
+        let Some(link) = self.link.take().filter(|_| !self.wants_snapshot) else { return Err(reason) };
+        tracing::warn!(%reason, "cannot truncate the log as the leader requested; requesting a snapshot");
+        core.emit(ZabOutput::Disconnect { link });
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
         (self.connect_attempts, self.is_reading, self.wants_snapshot) = (1, true, true);
@@ -228,7 +243,7 @@ impl Learner {
             && is_reading != self.is_reading
         {
             self.is_reading = is_reading;
-            core.emit(Output::SetReading { link, on: is_reading });
+            core.emit(ZabOutput::SetReading { link, on: is_reading });
         }
     }
 
@@ -263,49 +278,49 @@ impl Learner {
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+    pub(super) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         if now_ms >= self.timeout_at_ms {
-            return Err(RoleExit::LeaderTimeout);
+            return Err(RoleExitReason::LeaderTimeout);
         }
         if let LearnerStage::Connecting { retry_at_ms: Some(retry_at) } = self.stage
             && now_ms >= retry_at
         {
             self.connect_attempts += 1;
             self.stage = LearnerStage::Connecting { retry_at_ms: None };
-            core.emit(Output::Connect { leader: self.leader });
+            core.emit(ZabOutput::Connect { leader: self.leader });
         }
         Ok(())
     }
 
     /// Forwards a client request to the leader. The request is dropped unless this learner is active.
     pub(super) fn forward(&self, core: &mut PeerCore, request: ForwardedRequest) {
-        self.send_to_leader(core, Packet::Request(request));
+        self.send_to_leader(core, ZabPacket::Request(request));
     }
 
     pub(super) fn revalidate(&self, core: &mut PeerCore, session: i64, timeout_ms: i32) {
-        self.send_to_leader(core, Packet::Revalidate { session, timeout_ms });
+        self.send_to_leader(core, ZabPacket::Revalidate { session, timeout_ms });
     }
 
-    fn send_to_leader(&self, core: &mut PeerCore, packet: Packet) {
+    fn send_to_leader(&self, core: &mut PeerCore, packet: ZabPacket) {
         if let (LearnerStage::Active, Some(link)) = (self.stage, self.link) {
             core.send(link, packet);
         }
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> ZabRole {
         let (leader, epoch) = (self.leader, self.epoch);
-        if self.observer { Role::Observing { leader, epoch } } else { Role::Following { leader, epoch } }
+        if self.observer { ZabRole::Observing { leader, epoch } } else { ZabRole::Following { leader, epoch } }
     }
 }
 
 impl Learner {
-    pub(in crate::zab) fn observe(&mut self, core: &mut PeerCore, packet: Packet) -> Result<(), RoleExit> {
+    pub(in crate::zab) fn observe(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
-            Packet::Inform { zxid, payload } => {
+            ZabPacket::Inform { zxid, payload } => {
                 self.append_from_leader(core, zxid, payload)?;
                 self.commit(core, zxid)
             }
-            Packet::InformAndActivate { zxid, designated_leader, payload } => {
+            ZabPacket::InformAndActivate { zxid, designated_leader, payload } => {
                 self.designated = Some(designated_leader);
                 self.append_from_leader(core, zxid, payload)?;
                 self.commit(core, zxid)

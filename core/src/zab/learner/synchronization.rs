@@ -9,27 +9,27 @@ use bytes::Bytes;
 
 use super::{Learner, LearnerStage, PendingAck};
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::Packet;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::follows;
-use crate::zab::{LinkId, Output, RoleExit};
+use crate::zab::{LinkId, RoleExitReason, ZabOutput};
 
 impl Learner {
-    pub(super) fn begin_sync(&mut self, core: &mut PeerCore, packet: &Packet) -> Result<(), RoleExit> {
+    pub(super) fn begin_sync(&mut self, core: &mut PeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
         match *packet {
             // This learner reported `NO_HISTORY`, so only SNAP is valid.
-            Packet::Diff { .. } | Packet::Trunc { .. } if !core.epochs.has_history() || self.wants_snapshot => {
-                return Err(RoleExit::Unexpected(packet.kind()));
+            ZabPacket::Diff { .. } | ZabPacket::Trunc { .. } if !core.epochs.has_history() || self.wants_snapshot => {
+                return Err(RoleExitReason::Unexpected(packet.kind()));
             }
-            Packet::Diff { .. } => self.match_up_to(core, core.log.last()),
-            Packet::Trunc { zxid } => self.on_trunc(core, zxid)?,
-            Packet::Snap { zxid } => {
+            ZabPacket::Diff { .. } => self.match_up_to(core, core.log.last()),
+            ZabPacket::Trunc { zxid } => self.on_trunc(core, zxid)?,
+            ZabPacket::Snap { zxid } => {
                 self.reject_later_epoch(zxid)?;
                 ensure_keeps_committed(core, zxid)?;
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
             }
-            _ => return Err(RoleExit::Unexpected(packet.kind())),
+            _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }
         Ok(())
     }
@@ -40,9 +40,9 @@ impl Learner {
         self.stage = LearnerStage::Syncing;
     }
 
-    fn on_trunc(&mut self, core: &mut PeerCore, to: Zxid) -> Result<(), RoleExit> {
+    fn on_trunc(&mut self, core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
         ensure_keeps_committed(core, to)?;
-        if core.log.has(to) || to < core.log.base() {
+        if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
                 truncate_log(core, to)?;
             }
@@ -64,10 +64,14 @@ impl Learner {
             ensure_keeps_committed(core, before)?;
             truncate_log(core, before)?;
         }
-        Err(RoleExit::NoCommonPosition(to))
+        Err(RoleExitReason::NoCommonPosition(to))
     }
 
-    pub(in super::super) fn snapshot_received(&mut self, core: &mut PeerCore, link: LinkId) -> Result<(), RoleExit> {
+    pub(in super::super) fn snapshot_received(
+        &mut self,
+        core: &mut PeerCore,
+        link: LinkId,
+    ) -> Result<(), RoleExitReason> {
         match self.stage {
             LearnerStage::ReceivingSnapshot { zxid } if self.link == Some(link) => {
                 core.install_snapshot(link, zxid, self.snapshot_members.take());
@@ -75,42 +79,42 @@ impl Learner {
                 self.snapshot_zxid = zxid;
                 Ok(())
             }
-            _ if self.link == Some(link) => Err(RoleExit::Unexpected(crate::wire::quorum::kind::SNAP)),
+            _ if self.link == Some(link) => Err(RoleExitReason::Unexpected(crate::wire::quorum::kind::SNAP)),
             _ => Ok(()),
         }
     }
 
     /// Records the configuration stored in the snapshot being received.
-    pub(in super::super) fn snapshot_members(&mut self, link: LinkId, members: Ensemble) {
+    pub(in super::super) fn snapshot_members(&mut self, link: LinkId, members: EnsembleConfig) {
         if self.link == Some(link) && matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {
             self.snapshot_members = Some(members);
         }
     }
 
     /// Handles a packet that arrives between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn on_sync_packet(&mut self, core: &mut PeerCore, packet: Packet) -> Result<(), RoleExit> {
+    pub(super) fn on_sync_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
-            Packet::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload),
-            Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => self.note_commit(zxid),
-            Packet::Inform { zxid, payload } | Packet::InformAndActivate { zxid, payload, .. } => {
+            ZabPacket::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload),
+            ZabPacket::Commit { zxid } | ZabPacket::CommitAndActivate { zxid, .. } => self.note_commit(zxid),
+            ZabPacket::Inform { zxid, payload } | ZabPacket::InformAndActivate { zxid, payload, .. } => {
                 self.append_from_leader(core, zxid, payload)?;
                 self.note_commit(zxid)
             }
-            Packet::NewLeader { zxid, config } if self.stage == LearnerStage::Syncing => {
+            ZabPacket::NewLeader { zxid, config } if self.stage == LearnerStage::Syncing => {
                 self.on_new_leader(core, zxid, config)
             }
-            Packet::UpToDate if self.stage == LearnerStage::NewLeaderAcked => {
+            ZabPacket::UpToDate if self.stage == LearnerStage::NewLeaderAcked => {
                 self.on_up_to_date(core);
                 Ok(())
             }
-            Packet::Ping { zxid, .. } => {
+            ZabPacket::Ping { zxid, .. } => {
                 // The leader expects no other packet before the ACK of NEWLEADER.
                 if self.stage == LearnerStage::NewLeaderAcked {
-                    self.pong(core, zxid);
+                    self.reply_to_ping(core, zxid);
                 }
                 Ok(())
             }
-            other => Err(RoleExit::Unexpected(other.kind())),
+            other => Err(RoleExitReason::Unexpected(other.kind())),
         }
     }
 
@@ -122,13 +126,13 @@ impl Learner {
         core: &mut PeerCore,
         zxid: Zxid,
         payload: Bytes,
-    ) -> Result<(), RoleExit> {
+    ) -> Result<(), RoleExitReason> {
         if zxid <= self.snapshot_zxid {
             return Ok(());
         }
         self.reject_later_epoch(zxid)?;
         if !follows(self.matched, zxid) {
-            return Err(RoleExit::Gap { last: self.matched, zxid });
+            return Err(RoleExitReason::Gap { last: self.matched, zxid });
         }
         let existing = core.log.after(self.matched).next().map(|entry| entry.zxid);
         let seq = if existing == Some(zxid) {
@@ -146,29 +150,29 @@ impl Learner {
 
     /// Rejects a zxid from a later epoch than the leader's. Logging it would prevent this server from ever starting
     /// again.
-    fn reject_later_epoch(&self, zxid: Zxid) -> Result<(), RoleExit> {
-        if zxid.epoch() > self.epoch { Err(RoleExit::BadZxid(zxid)) } else { Ok(()) }
+    fn reject_later_epoch(&self, zxid: Zxid) -> Result<(), RoleExitReason> {
+        if zxid.epoch() > self.epoch { Err(RoleExitReason::BadZxid(zxid)) } else { Ok(()) }
     }
 
-    fn truncate_divergent_tail(&self, core: &mut PeerCore) -> Result<(), RoleExit> {
+    fn truncate_divergent_tail(&self, core: &mut PeerCore) -> Result<(), RoleExitReason> {
         if core.log.last() > self.matched { truncate_log(core, self.matched) } else { Ok(()) }
     }
 
-    fn note_commit(&mut self, zxid: Zxid) -> Result<(), RoleExit> {
+    fn note_commit(&mut self, zxid: Zxid) -> Result<(), RoleExitReason> {
         if zxid > self.matched {
-            return Err(RoleExit::CommitWithoutProposal(zxid));
+            return Err(RoleExitReason::CommitWithoutProposal(zxid));
         }
         self.committed = self.committed.max(zxid);
         Ok(())
     }
 
-    fn on_new_leader(&mut self, core: &mut PeerCore, zxid: Zxid, config: Option<Bytes>) -> Result<(), RoleExit> {
+    fn on_new_leader(&mut self, core: &mut PeerCore, zxid: Zxid, config: Option<Bytes>) -> Result<(), RoleExitReason> {
         if zxid != Zxid::new(self.epoch, 0) {
-            return Err(RoleExit::BadZxid(zxid));
+            return Err(RoleExitReason::BadZxid(zxid));
         }
         self.truncate_divergent_tail(core)?;
         if core.config.parse_reconfig.is_some()
-            && let Some(members) = config.and_then(|text| Ensemble::from_config_data(&text))
+            && let Some(members) = config.and_then(|text| EnsembleConfig::from_config_data(&text))
         {
             core.propose_members(members);
         }
@@ -189,7 +193,7 @@ impl Learner {
 
     fn ack_new_leader(&self, core: &mut PeerCore) {
         if let Some(link) = self.link {
-            core.send(link, Packet::Ack { zxid: Zxid::new(self.epoch, 0) });
+            core.send(link, ZabPacket::Ack { zxid: Zxid::new(self.epoch, 0) });
         }
     }
 
@@ -198,7 +202,7 @@ impl Learner {
     pub(super) fn serve_when_current(&mut self, core: &mut PeerCore) {
         if !self.serving && core.log.delivered() <= self.committed {
             self.serving = true;
-            core.emit(Output::RoleChanged(self.role()));
+            core.emit(ZabOutput::RoleChanged(self.role()));
         }
     }
 
@@ -216,9 +220,9 @@ impl Learner {
 }
 
 /// Truncates the log after `to`. Fails if no snapshot on disk is old enough to rebuild the state at `to`.
-fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExit> {
+fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
     if to < core.oldest_snapshot {
-        return Err(RoleExit::TruncBelowOldestSnapshot { to, oldest: core.oldest_snapshot });
+        return Err(RoleExitReason::TruncBelowOldestSnapshot { to, oldest: core.oldest_snapshot });
     }
     core.truncate(to);
     Ok(())
@@ -226,9 +230,9 @@ fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExit> {
 
 /// Fails if ending the log at `to` would drop a committed transaction. Every legitimate leader has all committed
 /// transactions.
-fn ensure_keeps_committed(core: &PeerCore, to: Zxid) -> Result<(), RoleExit> {
+fn ensure_keeps_committed(core: &PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
     if to < core.log.committed() {
-        return Err(RoleExit::WouldLoseCommitted { committed: core.log.committed(), to });
+        return Err(RoleExitReason::WouldLoseCommitted { committed: core.log.committed(), to });
     }
     Ok(())
 }

@@ -4,28 +4,28 @@
 
 use std::collections::BTreeMap;
 
-use super::Members;
+use super::MembershipState;
 use crate::wire::Zxid;
-use crate::wire::ensemble::Ensemble;
-use crate::zab::quorum::Quorum;
+use crate::wire::ensemble::EnsembleConfig;
+use crate::zab::quorum::QuorumVerifier;
 use crate::zab::{ProposeError, ServerId};
 
-impl Members {
+impl MembershipState {
     /// Checks that a reconfiguration to `next` can be proposed now. `follows` returns whether a server is synced with
     /// this leader.
     pub(in crate::zab) fn check_reconfig(
         &self,
-        next: &Ensemble,
+        next: &EnsembleConfig,
         follows: impl Fn(ServerId) -> bool,
     ) -> Result<(), ProposeError> {
         if self.is_reconfig_pending() {
             return Err(ProposeError::ReconfigInProgress);
         }
         let is_present = |id| id == self.me || follows(id);
-        if Quorum::of(next).is_met(is_present) { Ok(()) } else { Err(ProposeError::NewMembersNotReady) }
+        if QuorumVerifier::of(next).is_met(is_present) { Ok(()) } else { Err(ProposeError::NewMembersNotReady) }
     }
 
-    /// Returns whether enough members have accepted the new epoch. `by` maps each of them to its last zxid.
+    /// Returns whether enough members have accepted the new epoch. `accepted_by` maps each of them to its last zxid.
     ///
     /// A quorum of the pending configuration is also required, because that configuration may be active without this
     /// server knowing. The exception is when it provably never became active. Without the exception, a pending member
@@ -34,24 +34,24 @@ impl Members {
     ///
     /// The simulation depends on this rule, and its `pending-config-ignored` bug checks that skipping a possibly active
     /// configuration is detected.
-    pub(in crate::zab) fn has_epoch_quorum(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
-        let has_accepted = |id| by.contains_key(&id);
+    pub(in crate::zab) fn has_epoch_quorum(&self, accepted_by: &BTreeMap<ServerId, Zxid>) -> bool {
+        let has_accepted = |id| accepted_by.contains_key(&id);
         self.quorums.are_met(has_accepted)
-            || (self.quorums.is_active_met(has_accepted) && self.pending_was_never_active(by))
+            || (self.quorums.is_active_met(has_accepted) && self.pending_was_never_active(accepted_by))
     }
 
     /// Returns whether too many members lack the reconfiguration for a joint quorum ever to have logged it. In that
     /// case no later transaction is committed, and such transactions on pending members need not survive.
-    fn pending_was_never_active(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
+    fn pending_was_never_active(&self, accepted_by: &BTreeMap<ServerId, Zxid>) -> bool {
         let change = self.newest().version;
-        !self.quorums.are_met(|id| by.get(&id).is_none_or(|last| last.0 >= change))
+        !self.quorums.are_met(|id| accepted_by.get(&id).is_none_or(|last| last.0 >= change))
     }
 
     /// Returns the configuration to send in NEWLEADER. ZooKeeper learners treat it as committed at UPTODATE.
     ///
     /// Before the leader is `established`, the newest configuration is part of the history about to be committed.
     /// Afterwards the active one is sent, and a pending reconfiguration follows as an ordinary proposal.
-    pub(in crate::zab) fn config_for_new_leader(&self, established: bool) -> &Ensemble {
+    pub(in crate::zab) fn config_for_new_leader(&self, established: bool) -> &EnsembleConfig {
         if established { self.current() } else { self.newest() }
     }
 
@@ -62,12 +62,13 @@ impl Members {
         self.is_reconfig_pending() && version < self.current().version
     }
 
-    /// Picks the leader for the configuration that transaction `zxid` introduces: this server if it may still lead and
-    /// its addresses are unchanged, otherwise the new voter with the highest `acked` zxid.
+    /// Picks the leader for the configuration that transaction `zxid` introduces. This server stays leader if it may
+    /// still lead and its addresses are unchanged. Otherwise the choice is the eligible voter with the highest `acked`
+    /// zxid, or this server if no such voter has acknowledged `zxid`.
     pub(in crate::zab) fn designate(&self, zxid: Zxid, acked: impl Fn(ServerId) -> Zxid) -> ServerId {
         let (before, after) = (self.current(), self.newest());
-        let new = Quorum::of(after);
-        let address = |ensemble: &Ensemble| ensemble.members.get(&self.me).map(|member| member.addresses.clone());
+        let new = QuorumVerifier::of(after);
+        let address = |ensemble: &EnsembleConfig| ensemble.members.get(&self.me).map(|member| member.addresses.clone());
         if new.may_lead(self.me) && address(before) == address(after) {
             return self.me;
         }

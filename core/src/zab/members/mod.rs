@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::ServerId;
-use super::quorum::{Quorum, Quorums};
+use super::quorum::{QuorumVerifier, RequiredQuorums};
 use crate::wire::Zxid;
-use crate::wire::ensemble::{Ensemble, Role};
+use crate::wire::ensemble::{EnsembleConfig, MemberRole};
 
 /// The election rounds in which a server is a candidate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,24 +28,24 @@ pub(super) enum Candidacy {
 }
 
 #[derive(Debug)]
-pub(super) struct Members {
+pub(super) struct MembershipState {
     me: ServerId,
-    current: Ensemble,
-    next: Option<Ensemble>,
-    quorums: Arc<Quorums>,
+    current: EnsembleConfig,
+    next: Option<EnsembleConfig>,
+    quorums: Arc<RequiredQuorums>,
     /// The version of the last configuration reported to the caller as active.
     reported_version: i64,
     /// Whether a configuration was activated since the member's role was last checked.
     changed: bool,
-    /// The peers and addresses last reported in `Output::Reachable`.
-    reachable: Ensemble,
+    /// The peers and addresses last reported in `ZabOutput::Reachable`.
+    reachable: EnsembleConfig,
 }
 
-impl Members {
+impl MembershipState {
     /// Creates the membership state of server `me`, with `current` as the active configuration.
-    pub(super) fn new(me: ServerId, current: Ensemble) -> Self {
-        let quorums = Arc::new(Quorums::single(Quorum::of(&current)));
-        Members {
+    pub(super) fn new(me: ServerId, current: EnsembleConfig) -> Self {
+        let quorums = Arc::new(RequiredQuorums::single(QuorumVerifier::of(&current)));
+        MembershipState {
             me,
             reported_version: current.version,
             changed: false,
@@ -58,22 +58,22 @@ impl Members {
 
     /// Creates the membership state of a standalone server.
     pub(super) fn standalone(me: ServerId) -> Self {
-        let quorums = Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([me]))));
-        Members { quorums, ..Members::new(me, Ensemble::default()) }
+        let quorums = Arc::new(RequiredQuorums::single(QuorumVerifier::majority(BTreeSet::from([me]))));
+        MembershipState { quorums, ..MembershipState::new(me, EnsembleConfig::default()) }
     }
 
     /// Returns the quorums that a decision requires.
-    pub(super) fn quorums(&self) -> &Arc<Quorums> {
+    pub(super) fn quorums(&self) -> &Arc<RequiredQuorums> {
         &self.quorums
     }
 
     /// Returns the active configuration.
-    pub(super) fn current(&self) -> &Ensemble {
+    pub(super) fn current(&self) -> &EnsembleConfig {
         &self.current
     }
 
     /// Returns the pending configuration if there is one, otherwise the active one.
-    pub(super) fn newest(&self) -> &Ensemble {
+    pub(super) fn newest(&self) -> &EnsembleConfig {
         self.next.as_ref().unwrap_or(&self.current)
     }
 
@@ -99,7 +99,7 @@ impl Members {
     /// does not start as one, because ZooKeeper members cannot find a leader outside their active configuration.
     pub(super) fn candidacy(&self, after_failure: bool) -> Candidacy {
         match self.role() {
-            Some(Role::Participant) => Candidacy::Always,
+            Some(MemberRole::Participant) => Candidacy::Always,
             _ if after_failure && self.quorums.is_voter(self.me) => Candidacy::AlternateRounds,
             _ => Candidacy::Never,
         }
@@ -111,15 +111,15 @@ impl Members {
     /// needed to commit a reconfiguration that adds it. The same applies to an observer whose promotion to voter is
     /// already in its log.
     pub(super) fn observes(&self) -> bool {
-        self.role() == Some(Role::Observer) && !self.quorums.is_voter(self.me)
+        self.role() == Some(MemberRole::Observer) && !self.quorums.is_voter(self.me)
     }
 
-    fn role(&self) -> Option<Role> {
+    fn role(&self) -> Option<MemberRole> {
         self.current.members.get(&self.me).map(|member| member.role)
     }
 
     /// Makes `members` the pending configuration if it is newer than any known one. Returns whether it was newer.
-    pub(super) fn propose(&mut self, members: Ensemble) -> bool {
+    pub(super) fn propose(&mut self, members: EnsembleConfig) -> bool {
         if members.version <= self.newest().version {
             return false;
         }
@@ -144,7 +144,7 @@ impl Members {
 
     /// Makes `members`, which is active on another server, the active configuration if it is newer. Returns whether it
     /// was newer.
-    pub(super) fn adopt(&mut self, members: &Ensemble) -> bool {
+    pub(super) fn adopt(&mut self, members: &EnsembleConfig) -> bool {
         if members.version <= self.current.version {
             return false;
         }
@@ -155,7 +155,7 @@ impl Members {
     }
 
     /// Handles a commit up to `through`. Returns the configuration that this activates, if any.
-    pub(super) fn activate(&mut self, through: Zxid) -> Option<&Ensemble> {
+    pub(super) fn activate(&mut self, through: Zxid) -> Option<&EnsembleConfig> {
         if let Some(next) = self.next.take_if(|next| next.version <= through.0) {
             self.current = next;
             self.rebuild_quorums();
@@ -171,7 +171,7 @@ impl Members {
     ///
     /// Until the reconfiguration commits, peers may contact a member by either configuration. A member of both
     /// therefore has the addresses of both, and keeps its quorum port open if it votes in either.
-    pub(super) fn newly_reachable(&mut self) -> Option<&Ensemble> {
+    pub(super) fn newly_reachable(&mut self) -> Option<&EnsembleConfig> {
         let mut all = self.current.clone();
         for (id, next) in self.next.iter().flat_map(|next| &next.members) {
             let known = all.members.entry(*id).or_insert_with(|| next.clone());
@@ -180,8 +180,8 @@ impl Members {
                     known.addresses.push(address.clone());
                 }
             }
-            if next.role == Role::Participant {
-                known.role = Role::Participant;
+            if next.role == MemberRole::Participant {
+                known.role = MemberRole::Participant;
             }
         }
         if all.members == self.reachable.members {
@@ -192,10 +192,10 @@ impl Members {
     }
 
     fn rebuild_quorums(&mut self) {
-        let current = Quorum::of(&self.current);
+        let current = QuorumVerifier::of(&self.current);
         self.quorums = Arc::new(match &self.next {
-            Some(next) => Quorums::joint(current, Quorum::of(next)),
-            None => Quorums::single(current),
+            Some(next) => RequiredQuorums::joint(current, QuorumVerifier::of(next)),
+            None => RequiredQuorums::single(current),
         });
     }
 }
@@ -205,18 +205,18 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
 
-    fn ensemble(ids: &[ServerId], version: i64) -> Ensemble {
+    fn ensemble(ids: &[ServerId], version: i64) -> EnsembleConfig {
         let lines: Vec<String> = ids.iter().map(|id| format!("server.{id}=h{id}:1:2")).collect();
-        Ensemble { version, ..lines.join("\n").parse().unwrap() }
+        EnsembleConfig { version, ..lines.join("\n").parse().unwrap() }
     }
 
-    fn is_quorum(members: &Members, ids: &[ServerId]) -> bool {
+    fn is_quorum(members: &MembershipState, ids: &[ServerId]) -> bool {
         members.quorums().are_met(|id| ids.contains(&id))
     }
 
     #[test]
     fn pending_config_requires_joint_quorum_until_committed() {
-        let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
         assert!(members.propose(ensemble(&[3, 4, 5], 7)) && members.is_reconfig_pending());
         assert!(!is_quorum(&members, &[1, 2]) && !is_quorum(&members, &[4, 5]) && is_quorum(&members, &[2, 3, 4]));
         assert_eq!(members.activate(Zxid(6)), None);
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn truncated_reconfig_is_discarded() {
-        let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[3, 4, 5], 7));
         members.truncate(Zxid(6));
         assert!(is_quorum(&members, &[1, 2]) && !members.is_reconfig_pending());
@@ -237,9 +237,9 @@ mod tests {
     /// closed, so peers without the reconfiguration could not reach it, even after the reconfiguration was truncated.
     #[test]
     fn old_addresses_stay_reachable_until_reconfig_commits() {
-        let text = |members: Option<&Ensemble>| members.map(|all| all.to_string().replace(":participant", ""));
-        let mut members = Members::new(1, ensemble(&[1, 2], 0));
-        members.propose(Ensemble { version: 7, .."server.1=h1:3:2\nserver.2=h2:1:2:observer".parse().unwrap() });
+        let text = |members: Option<&EnsembleConfig>| members.map(|all| all.to_string().replace(":participant", ""));
+        let mut members = MembershipState::new(1, ensemble(&[1, 2], 0));
+        members.propose(EnsembleConfig { version: 7, .."server.1=h1:3:2\nserver.2=h2:1:2:observer".parse().unwrap() });
         let both = "server.1=h1:1:2|h1:3:2\nserver.2=h2:1:2\nversion=0";
         assert_eq!(text(members.newly_reachable()).as_deref(), Some(both));
         assert_eq!(members.newly_reachable(), None, "the change is reported once");
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn second_reconfig_implies_first_is_committed() {
-        let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
+        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[4, 5, 6], 7));
         members.propose(ensemble(&[7, 8, 9], 9));
         assert!(is_quorum(&members, &[4, 5, 7, 8]), "the original configuration no longer counts");
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn newer_config_from_a_peer_is_adopted() {
-        let mut members = Members::new(1, ensemble(&[1, 2, 3], 5));
+        let mut members = MembershipState::new(1, ensemble(&[1, 2, 3], 5));
         members.propose(ensemble(&[1, 2], 7));
         assert!(!members.adopt(&ensemble(&[4], 5)));
         assert!(members.adopt(&ensemble(&[4], 8)) && !members.is_reconfig_pending() && is_quorum(&members, &[4]));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use menagerie_core::state::tree::{Change, DataTree};
+use menagerie_core::state::tree::{DataTree, TreeChange};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Perms, StatPersisted, Zxid};
@@ -48,7 +48,7 @@ pub(crate) struct TxnHistory {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
     pub(crate) zxid: Zxid,
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<TreeChange>,
 }
 
 impl TxnHistory {

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use menagerie_core::storage::disk::DiskWriter;
+use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::{DirLock, Disk, MemDisk};
 
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ impl TracedDisk {
 }
 
 impl Disk for TracedDisk {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskWriter>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         self.disk.create(path)
     }
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>> {

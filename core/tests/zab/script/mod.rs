@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::zab::{Config, Epochs, Input, LogEntry, Output, Peer, RecentLog, Recovered};
-use syntax::{Tokens, input, zxid};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::{Epochs, LogEntry, RecentLog, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer};
+use syntax::{ScriptTokens, input, zxid};
 
 /// The number of transactions that a scripted member keeps in memory.
 const WINDOW: usize = 3;
@@ -20,20 +20,20 @@ pub(crate) fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/zab/scripts")
 }
 
-pub(crate) fn play(name: &str) {
+pub(crate) fn check_script(name: &str) {
     let file = folder().join(format!("{name}.txt"));
     let script = std::fs::read_to_string(&file).unwrap();
-    let played = played(&script);
+    let transcript = transcript(&script);
     if std::env::var_os("MENAGERIE_BLESS").is_some() {
-        std::fs::write(&file, &played).unwrap();
+        std::fs::write(&file, &transcript).unwrap();
     }
-    assert!(played == script, "{name}: outputs differ from the script; actual:\n{played}");
+    assert!(transcript == script, "{name}: outputs differ from the script; actual:\n{transcript}");
 }
 
 /// Runs the script and returns its text with the member's actual outputs.
-fn played(script: &str) -> String {
+fn transcript(script: &str) -> String {
     let mut out = String::new();
-    let mut peer: Option<Peer> = None;
+    let mut peer: Option<ZabPeer> = None;
     let mut last_seq = 0;
     for line in script.lines().filter(|line| !line.starts_with("< ")) {
         writeln!(out, "{line}").unwrap();
@@ -43,9 +43,9 @@ fn played(script: &str) -> String {
             let peer = peer.as_mut().unwrap();
             apply_input(peer, input_line, last_seq, &mut out);
         }
-        while let Some(output) = peer.as_mut().and_then(Peer::poll_output) {
-            if let Output::Persist { seq: ticket, .. } = output {
-                last_seq = ticket;
+        while let Some(output) = peer.as_mut().and_then(ZabPeer::poll_output) {
+            if let ZabOutput::Persist { seq, .. } = output {
+                last_seq = seq;
             }
             writeln!(out, "< {}", syntax::output(&output)).unwrap();
         }
@@ -53,17 +53,17 @@ fn played(script: &str) -> String {
     out
 }
 
-fn apply_input(peer: &mut Peer, line: &str, last_seq: u64, out: &mut String) {
-    let mut words = Tokens::new(line);
-    let now_ms = words.number();
-    match words.next() {
+fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) {
+    let mut tokens = ScriptTokens::new(line);
+    let now_ms = tokens.number();
+    match tokens.next() {
         "propose" => {
-            if let Err(why) = peer.propose(now_ms, &Bytes::from(words.next().to_owned())) {
-                writeln!(out, "< refused: {why}").unwrap();
+            if let Err(reason) = peer.propose(now_ms, &Bytes::from(tokens.next().to_owned())) {
+                writeln!(out, "< refused: {reason}").unwrap();
             }
         }
-        "persisted" => peer.handle(now_ms, Input::Persisted { through: last_seq }),
-        word => peer.handle(now_ms, input(word, &mut words)),
+        "persisted" => peer.handle(now_ms, ZabInput::Persisted { through: last_seq }),
+        word => peer.handle(now_ms, input(word, &mut tokens)),
     }
 }
 
@@ -78,19 +78,20 @@ fn apply_input(peer: &mut Peer, line: &str, last_seq: u64, out: &mut String) {
 /// - `limits 1 2`: the maximum numbers of concurrent SNAP syncs and DIFF syncs.
 /// - `bytes 200 100`: the in-flight limit per learner and the disk backlog limit.
 /// - `oldest 1:3`: the zxid of the oldest snapshot.
-fn parse_member(line: &str) -> Peer {
-    let mut words = Tokens::new(line);
-    let id = words.number() as i64;
+fn parse_member(line: &str) -> ZabPeer {
+    let mut tokens = ScriptTokens::new(line);
+    let id = tokens.number() as i64;
     let mut ensemble = String::new();
     let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");
     let (mut bytes, mut oldest_snapshot) = (Vec::new(), Zxid::ZERO);
-    let (mut changing, mut forced, mut reading, mut lost) = (false, false, false, false);
-    while let Some(word) = words.try_next() {
+    let (mut reconfig_enabled, mut force_snapshot_sync, mut reads_history, mut is_data_lost) =
+        (false, false, false, false);
+    while let Some(word) = tokens.try_next() {
         match (section, word) {
-            (_, "reconfig") => changing = true,
-            (_, "force-snap") => forced = true,
-            (_, "disk-log") => reading = true,
-            (_, "data-lost") => lost = true,
+            (_, "reconfig") => reconfig_enabled = true,
+            (_, "force-snap") => force_snapshot_sync = true,
+            (_, "disk-log") => reads_history = true,
+            (_, "data-lost") => is_data_lost = true,
             (_, "voters" | "observers" | "epochs" | "log") => section = word,
             (_, "limits") => (limits, section) = (Vec::new(), word),
             ("limits", limit) => limits.push(limit.parse().unwrap()),
@@ -103,24 +104,25 @@ fn parse_member(line: &str) -> Peer {
             _ => log.push(zxid(word)),
         }
     }
-    let config = Config {
+    let config = ZabConfig {
         tick_ms: 100,
         init_limit: 10,
         sync_limit: 5,
         window_entries: WINDOW,
-        reads_history: reading,
-        force_snapshot_sync: forced,
+        reads_history,
+        force_snapshot_sync,
         max_snapshot_syncs: limits[0],
         max_diff_syncs: limits[1],
         max_inflight_bytes: bytes.first().copied().unwrap_or(1 << 20),
         backlog_bytes: bytes.get(1).copied().unwrap_or(1 << 20),
-        parse_reconfig: changing.then_some(syntax::members),
-        ..Config::new(id, ensemble.parse::<Ensemble>().unwrap())
+        parse_reconfig: reconfig_enabled.then_some(syntax::members),
+        ..ZabConfig::new(id, ensemble.parse::<EnsembleConfig>().unwrap())
     };
     let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };
     let entries = log[1..].iter().map(entry).collect();
     let log = RecentLog::new(log[0], entries, WINDOW, usize::MAX);
-    let epochs = if lost { Epochs::without_history(epochs[0]) } else { Epochs::new(epochs[0], epochs[1]).unwrap() };
-    let recovered = Recovered { epochs, log, oldest_snapshot };
-    Peer::new(config, recovered, 0).unwrap()
+    let epochs =
+        if is_data_lost { Epochs::without_history(epochs[0]) } else { Epochs::new(epochs[0], epochs[1]).unwrap() };
+    let recovered = RecoveredZabState { epochs, log, oldest_snapshot };
+    ZabPeer::new(config, recovered, 0).unwrap()
 }

@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::{Ensemble, Member, Role as MemberRole};
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 use menagerie_core::wire::quorum::{
-    ForwardedRequest, LearnerInfo, Notification, PROTOCOL_VERSION, Packet, ServerState, SessionTouch,
+    ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, ServerState, SessionTouch, VoteNotification, ZabPacket,
 };
-use menagerie_core::zab::{DiskWrite, Input, LogEntry, Output, Role};
+use menagerie_core::zab::{DiskWrite, LogEntry, ZabInput, ZabOutput, ZabRole};
 
 /// The whitespace-separated tokens of one script line.
-pub(crate) struct Tokens<'a>(std::str::SplitWhitespace<'a>);
+pub(crate) struct ScriptTokens<'a>(std::str::SplitWhitespace<'a>);
 
-impl<'a> Tokens<'a> {
+impl<'a> ScriptTokens<'a> {
     pub(crate) fn new(line: &'a str) -> Self {
-        Tokens(line.split_whitespace())
+        ScriptTokens(line.split_whitespace())
     }
 
     pub(crate) fn try_next(&mut self) -> Option<&'a str> {
@@ -60,7 +60,7 @@ fn show(zxid: Zxid) -> String {
 }
 
 /// Parses a reconfig payload such as `members:1,2,4o`, where the suffix `o` marks an observer.
-pub(crate) fn members(payload: &Bytes) -> Option<Ensemble> {
+pub(crate) fn members(payload: &Bytes) -> Option<EnsembleConfig> {
     let text = std::str::from_utf8(payload).ok()?.strip_prefix("members:")?;
     let line = |id: &str| match id.strip_suffix('o') {
         Some(id) => format!("server.{id}=host{id}:1:2:observer"),
@@ -69,12 +69,12 @@ pub(crate) fn members(payload: &Bytes) -> Option<Ensemble> {
     text.split(',').map(line).collect::<Vec<_>>().join("\n").parse().ok()
 }
 
-fn show_members(ensemble: &Ensemble) -> String {
+fn show_members(ensemble: &EnsembleConfig) -> String {
     format!("{} since {}", show_ids(ensemble), show(Zxid(ensemble.version)))
 }
 
-fn show_ids(ensemble: &Ensemble) -> String {
-    let show_one = |(id, member): (&i64, &Member)| match member.role {
+fn show_ids(ensemble: &EnsembleConfig) -> String {
+    let show_one = |(id, member): (&i64, &ConfiguredMember)| match member.role {
         MemberRole::Participant => id.to_string(),
         MemberRole::Observer => format!("{id}o"),
     };
@@ -82,73 +82,75 @@ fn show_ids(ensemble: &Ensemble) -> String {
     ids.join(",")
 }
 
-pub(crate) fn input(word: &str, words: &mut Tokens<'_>) -> Input {
+pub(crate) fn input(word: &str, tokens: &mut ScriptTokens<'_>) -> ZabInput {
     match word {
-        "tick" => Input::Tick,
-        "resign" => Input::Resign,
+        "tick" => ZabInput::Tick,
+        "resign" => ZabInput::Resign,
         "notification" => {
-            let from = words.id();
-            Input::Notification { from, notification: notification(words) }
+            let from = tokens.id();
+            ZabInput::Notification { from, notification: notification(tokens) }
         }
-        "up" => Input::ElectionLinkUp { peer: words.id() },
-        "down" => Input::ElectionLinkDown { peer: words.id() },
-        "accepted" => Input::Accepted { link: words.number() },
-        "connected" => Input::Connected { link: words.number(), leader: words.id() },
-        "refused" => Input::ConnectFailed { leader: words.id() },
-        "closed" => Input::LinkClosed { link: words.number() },
-        "activity" => Input::LinkActivity { link: words.number() },
-        "flushed" => Input::Flushed { link: words.number() },
+        "up" => ZabInput::ElectionLinkUp { peer: tokens.id() },
+        "down" => ZabInput::ElectionLinkDown { peer: tokens.id() },
+        "accepted" => ZabInput::Accepted { link: tokens.number() },
+        "connected" => ZabInput::Connected { link: tokens.number(), leader: tokens.id() },
+        "refused" => ZabInput::ConnectFailed { leader: tokens.id() },
+        "closed" => ZabInput::LinkClosed { link: tokens.number() },
+        "activity" => ZabInput::LinkActivity { link: tokens.number() },
+        "flushed" => ZabInput::Flushed { link: tokens.number() },
         "snapshot-config" => {
-            let (link, members) = (words.number(), config(words.next()));
-            Input::SnapshotMembers { link, members: parse_config(&members) }
+            let (link, members) = (tokens.number(), config(tokens.next()));
+            ZabInput::SnapshotMembers { link, members: parse_config(&members) }
         }
-        "no-history" => Input::NoHistory { link: words.number() },
+        "no-history" => ZabInput::NoHistory { link: tokens.number() },
         "history" => {
-            let link = words.number();
+            let link = tokens.number();
             let entry = |word| LogEntry { zxid: zxid(word), payload: Bytes::from_static(b"read") };
-            Input::History { link, entries: std::iter::from_fn(|| words.try_next()).map(entry).collect() }
+            ZabInput::History { link, entries: std::iter::from_fn(|| tokens.try_next()).map(entry).collect() }
         }
-        "snapshot" => Input::SnapshotReceived { link: words.number() },
-        "touched" => Input::Touched(vec![SessionTouch { session: words.id(), timeout_ms: words.id() as i32 }]),
-        "forward" => Input::Forward(request(words)),
-        "revalidate" => Input::Revalidate { session: words.id(), timeout_ms: words.id() as i32 },
-        "reply-sync" => Input::AnswerSync { link: words.number() },
-        "reply-revalidate" => {
-            Input::SessionRevalidated { link: words.number(), session: words.id(), valid: words.next() == "valid" }
-        }
+        "snapshot" => ZabInput::SnapshotReceived { link: tokens.number() },
+        "touched" => ZabInput::Touched(vec![SessionTouch { session: tokens.id(), timeout_ms: tokens.id() as i32 }]),
+        "forward" => ZabInput::Forward(request(tokens)),
+        "revalidate" => ZabInput::Revalidate { session: tokens.id(), timeout_ms: tokens.id() as i32 },
+        "reply-sync" => ZabInput::AnswerSync { link: tokens.number() },
+        "reply-revalidate" => ZabInput::SessionRevalidated {
+            link: tokens.number(),
+            session: tokens.id(),
+            valid: tokens.next() == "valid",
+        },
         "packet" => {
-            let link = words.number();
-            Input::Packet { link, packet: packet(words) }
+            let link = tokens.number();
+            ZabInput::Packet { link, packet: packet(tokens) }
         }
         other => panic!("unknown input {other}"),
     }
 }
 
 /// Parses a notification such as `looking 3 1:2 round 4 epoch 1`.
-fn notification(words: &mut Tokens<'_>) -> Notification {
-    let state = match words.next() {
+fn notification(tokens: &mut ScriptTokens<'_>) -> VoteNotification {
+    let state = match tokens.next() {
         "looking" => ServerState::Looking,
         "following" => ServerState::Following,
         "leading" => ServerState::Leading,
         _ => ServerState::Observing,
     };
-    let (leader, zxid) = (words.id(), words.zxid());
-    words.next();
-    let round = words.id();
-    words.next();
-    let peer_epoch = words.id();
-    let config = words.try_next().map(config).unwrap_or_default();
-    Notification { state, leader, zxid, round, peer_epoch, version: Notification::VERSION, config }
+    let (leader, zxid) = (tokens.id(), tokens.zxid());
+    tokens.next();
+    let round = tokens.id();
+    tokens.next();
+    let peer_epoch = tokens.id();
+    let config = tokens.try_next().map(config).unwrap_or_default();
+    VoteNotification { state, leader, zxid, round, peer_epoch, version: VoteNotification::VERSION, config }
 }
 
 /// Parses a configuration such as `1:5=1,2,4o`: its version, then its members.
 fn config(word: &str) -> Bytes {
     let (version, ids) = word.split_once('=').unwrap();
     let ensemble = members(&Bytes::from(format!("members:{ids}"))).unwrap();
-    Ensemble { version: zxid(version).0, ..ensemble }.to_string().into()
+    EnsembleConfig { version: zxid(version).0, ..ensemble }.to_string().into()
 }
 
-fn parse_config(config: &Bytes) -> Ensemble {
+fn parse_config(config: &Bytes) -> EnsembleConfig {
     std::str::from_utf8(config).unwrap().parse().unwrap()
 }
 
@@ -158,11 +160,11 @@ fn show_config(config: Option<&Bytes>) -> String {
     newer.map(|members| format!(" with {}", show_members(&members))).unwrap_or_default()
 }
 
-fn request(words: &mut Tokens<'_>) -> ForwardedRequest {
+fn request(tokens: &mut ScriptTokens<'_>) -> ForwardedRequest {
     ForwardedRequest {
-        session: words.id(),
-        cxid: words.id() as i32,
-        op: words.id() as i32,
+        session: tokens.id(),
+        cxid: tokens.id() as i32,
+        op: tokens.id() as i32,
         body: Bytes::new(),
         ids: None,
     }
@@ -170,129 +172,132 @@ fn request(words: &mut Tokens<'_>) -> ForwardedRequest {
 
 /// Parses `3 1 1:5`: the server id, the accepted epoch and, optionally, the version of the learner's active
 /// configuration.
-fn learner_info(words: &mut Tokens<'_>) -> (LearnerInfo, Zxid) {
-    let (server_id, zxid) = (words.id(), words.epoch());
-    let config_version = words.try_next().map_or(0, |version| self::zxid(version).0);
+fn learner_info(tokens: &mut ScriptTokens<'_>) -> (LearnerInfo, Zxid) {
+    let (server_id, zxid) = (tokens.id(), tokens.epoch());
+    let config_version = tokens.try_next().map_or(0, |version| self::zxid(version).0);
     (LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION, config_version }, zxid)
 }
 
-fn packet(words: &mut Tokens<'_>) -> Packet {
-    match words.next() {
+fn packet(tokens: &mut ScriptTokens<'_>) -> ZabPacket {
+    match tokens.next() {
         "FOLLOWERINFO" => {
-            let (info, zxid) = learner_info(words);
-            Packet::FollowerInfo { zxid, info }
+            let (info, zxid) = learner_info(tokens);
+            ZabPacket::FollowerInfo { zxid, info }
         }
         "OBSERVERINFO" => {
-            let (info, zxid) = learner_info(words);
-            Packet::ObserverInfo { zxid, info }
+            let (info, zxid) = learner_info(tokens);
+            ZabPacket::ObserverInfo { zxid, info }
         }
-        "LEADERINFO" => Packet::LeaderInfo { zxid: words.epoch(), protocol_version: PROTOCOL_VERSION },
-        "ACKEPOCH" => {
-            Packet::AckEpoch { zxid: words.zxid(), current_epoch: words.try_next().map(|word| word.parse().unwrap()) }
-        }
-        "DIFF" => Packet::Diff { zxid: words.zxid() },
-        "TRUNC" => Packet::Trunc { zxid: words.zxid() },
-        "SNAP" => Packet::Snap { zxid: words.zxid() },
-        "NEWLEADER" => Packet::NewLeader { zxid: words.epoch(), config: words.try_next().map(config) },
-        "UPTODATE" => Packet::UpToDate,
-        "PROPOSAL" => Packet::Proposal { zxid: words.zxid(), payload: words.payload() },
-        "INFORM" => Packet::Inform { zxid: words.zxid(), payload: words.payload() },
-        "COMMITANDACTIVATE" => Packet::CommitAndActivate { zxid: words.zxid(), designated_leader: words.id() },
-        "INFORMANDACTIVATE" => {
-            let (zxid, designated) = (words.zxid(), words.id());
-            Packet::InformAndActivate { zxid, designated_leader: designated, payload: words.payload() }
-        }
-        "COMMIT" => Packet::Commit { zxid: words.zxid() },
-        "ACK" => Packet::Ack { zxid: words.zxid() },
-        "PING" => Packet::Ping {
-            zxid: words.zxid(),
-            touches: words.try_next().map(|word| vec![SessionTouch { session: word.parse().unwrap(), timeout_ms: 1 }]),
+        "LEADERINFO" => ZabPacket::LeaderInfo { zxid: tokens.epoch(), protocol_version: PROTOCOL_VERSION },
+        "ACKEPOCH" => ZabPacket::AckEpoch {
+            zxid: tokens.zxid(),
+            current_epoch: tokens.try_next().map(|word| word.parse().unwrap()),
         },
-        "SYNC" => Packet::Sync,
-        "REQUEST" => Packet::Request(request(words)),
-        "REVALIDATE" => Packet::Revalidate { session: words.id(), timeout_ms: words.id() as i32 },
-        "REVALIDATED" => Packet::Revalidated { session: words.id(), valid: words.next() == "valid" },
+        "DIFF" => ZabPacket::Diff { zxid: tokens.zxid() },
+        "TRUNC" => ZabPacket::Trunc { zxid: tokens.zxid() },
+        "SNAP" => ZabPacket::Snap { zxid: tokens.zxid() },
+        "NEWLEADER" => ZabPacket::NewLeader { zxid: tokens.epoch(), config: tokens.try_next().map(config) },
+        "UPTODATE" => ZabPacket::UpToDate,
+        "PROPOSAL" => ZabPacket::Proposal { zxid: tokens.zxid(), payload: tokens.payload() },
+        "INFORM" => ZabPacket::Inform { zxid: tokens.zxid(), payload: tokens.payload() },
+        "COMMITANDACTIVATE" => ZabPacket::CommitAndActivate { zxid: tokens.zxid(), designated_leader: tokens.id() },
+        "INFORMANDACTIVATE" => {
+            let (zxid, designated_leader) = (tokens.zxid(), tokens.id());
+            ZabPacket::InformAndActivate { zxid, designated_leader, payload: tokens.payload() }
+        }
+        "COMMIT" => ZabPacket::Commit { zxid: tokens.zxid() },
+        "ACK" => ZabPacket::Ack { zxid: tokens.zxid() },
+        "PING" => ZabPacket::Ping {
+            zxid: tokens.zxid(),
+            touches: tokens.try_next().map(|word| vec![SessionTouch { session: word.parse().unwrap(), timeout_ms: 1 }]),
+        },
+        "SYNC" => ZabPacket::Sync,
+        "REQUEST" => ZabPacket::Request(request(tokens)),
+        "REVALIDATE" => ZabPacket::Revalidate { session: tokens.id(), timeout_ms: tokens.id() as i32 },
+        "REVALIDATED" => ZabPacket::Revalidated { session: tokens.id(), valid: tokens.next() == "valid" },
         other => panic!("unknown packet {other}"),
     }
 }
 
-fn show_packet(packet: &Packet) -> String {
+fn show_packet(packet: &ZabPacket) -> String {
     let text = |payload: &Bytes| String::from_utf8_lossy(payload).into_owned();
     match packet {
-        Packet::Request(request) => format!("REQUEST {} {} {}", request.session, request.cxid, request.op),
-        Packet::Proposal { zxid, payload } => format!("PROPOSAL {} {}", show(*zxid), text(payload)),
-        Packet::Ack { zxid } => format!("ACK {}", show(*zxid)),
-        Packet::Commit { zxid } => format!("COMMIT {}", show(*zxid)),
-        Packet::Ping { zxid, touches } => format!("PING {} {touches:?}", show(*zxid)),
-        Packet::Revalidate { session, timeout_ms } => format!("REVALIDATE {session} {timeout_ms}"),
-        Packet::Revalidated { session, valid } => format!("REVALIDATED {session} {valid}"),
-        Packet::Sync => "SYNC".to_owned(),
-        Packet::Inform { zxid, payload } => format!("INFORM {} {}", show(*zxid), text(payload)),
-        Packet::CommitAndActivate { zxid, designated_leader: designated } => {
-            format!("COMMITANDACTIVATE {} {designated}", show(*zxid))
+        ZabPacket::Request(request) => format!("REQUEST {} {} {}", request.session, request.cxid, request.op),
+        ZabPacket::Proposal { zxid, payload } => format!("PROPOSAL {} {}", show(*zxid), text(payload)),
+        ZabPacket::Ack { zxid } => format!("ACK {}", show(*zxid)),
+        ZabPacket::Commit { zxid } => format!("COMMIT {}", show(*zxid)),
+        ZabPacket::Ping { zxid, touches } => format!("PING {} {touches:?}", show(*zxid)),
+        ZabPacket::Revalidate { session, timeout_ms } => format!("REVALIDATE {session} {timeout_ms}"),
+        ZabPacket::Revalidated { session, valid } => format!("REVALIDATED {session} {valid}"),
+        ZabPacket::Sync => "SYNC".to_owned(),
+        ZabPacket::Inform { zxid, payload } => format!("INFORM {} {}", show(*zxid), text(payload)),
+        ZabPacket::CommitAndActivate { zxid, designated_leader } => {
+            format!("COMMITANDACTIVATE {} {designated_leader}", show(*zxid))
         }
-        Packet::InformAndActivate { zxid, designated_leader: designated, payload } => {
-            format!("INFORMANDACTIVATE {} {designated} {}", show(*zxid), text(payload))
+        ZabPacket::InformAndActivate { zxid, designated_leader, payload } => {
+            format!("INFORMANDACTIVATE {} {designated_leader} {}", show(*zxid), text(payload))
         }
-        Packet::NewLeader { zxid, config } => format!("NEWLEADER {}{}", zxid.epoch(), show_config(config.as_ref())),
-        Packet::FollowerInfo { zxid, info } => format!("FOLLOWERINFO {} {}", info.server_id, zxid.epoch()),
-        Packet::ObserverInfo { zxid, info } => format!("OBSERVERINFO {} {}", info.server_id, zxid.epoch()),
-        Packet::UpToDate => "UPTODATE".to_owned(),
-        Packet::Diff { zxid } => format!("DIFF {}", show(*zxid)),
-        Packet::Trunc { zxid } => format!("TRUNC {}", show(*zxid)),
-        Packet::LeaderInfo { zxid, .. } => format!("LEADERINFO {}", zxid.epoch()),
-        Packet::AckEpoch { zxid, current_epoch } => format!("ACKEPOCH {} {current_epoch:?}", show(*zxid)),
-        other @ Packet::Snap { .. } => format!("{other:?}"),
+        ZabPacket::NewLeader { zxid, config } => format!("NEWLEADER {}{}", zxid.epoch(), show_config(config.as_ref())),
+        ZabPacket::FollowerInfo { zxid, info } => format!("FOLLOWERINFO {} {}", info.server_id, zxid.epoch()),
+        ZabPacket::ObserverInfo { zxid, info } => format!("OBSERVERINFO {} {}", info.server_id, zxid.epoch()),
+        ZabPacket::UpToDate => "UPTODATE".to_owned(),
+        ZabPacket::Diff { zxid } => format!("DIFF {}", show(*zxid)),
+        ZabPacket::Trunc { zxid } => format!("TRUNC {}", show(*zxid)),
+        ZabPacket::LeaderInfo { zxid, .. } => format!("LEADERINFO {}", zxid.epoch()),
+        ZabPacket::AckEpoch { zxid, current_epoch } => format!("ACKEPOCH {} {current_epoch:?}", show(*zxid)),
+        other @ ZabPacket::Snap { .. } => format!("{other:?}"),
     }
 }
 
-pub(crate) fn output(output: &Output) -> String {
+pub(crate) fn output(output: &ZabOutput) -> String {
     let text = |payload: &Bytes| String::from_utf8_lossy(payload).into_owned();
     match output {
-        Output::Persist { seq: ticket, write } => match write {
-            DiskWrite::AcceptedEpoch(epoch) => format!("persist {ticket}: acceptedEpoch {epoch}"),
-            DiskWrite::CurrentEpoch(epoch) => format!("persist {ticket}: currentEpoch {epoch}"),
+        ZabOutput::Persist { seq, write } => match write {
+            DiskWrite::AcceptedEpoch(epoch) => format!("persist {seq}: acceptedEpoch {epoch}"),
+            DiskWrite::CurrentEpoch(epoch) => format!("persist {seq}: currentEpoch {epoch}"),
             DiskWrite::Append { zxid, payload } => {
-                format!("persist {ticket}: append {} {}", show(*zxid), text(payload))
+                format!("persist {seq}: append {} {}", show(*zxid), text(payload))
             }
-            DiskWrite::Truncate { to } => format!("persist {ticket}: truncate to {}", show(*to)),
+            DiskWrite::Truncate { to } => format!("persist {seq}: truncate to {}", show(*to)),
             DiskWrite::InstallSnapshot { link, zxid } => {
-                format!("persist {ticket}: install the snapshot of link {link} at {}", show(*zxid))
+                format!("persist {seq}: install the snapshot of link {link} at {}", show(*zxid))
             }
         },
-        Output::Notify { to, notification } => {
-            let Notification { state, leader, zxid, round, peer_epoch, .. } = notification;
+        ZabOutput::Notify { to, notification } => {
+            let VoteNotification { state, leader, zxid, round, peer_epoch, .. } = notification;
             format!("notify {to}: {state:?} {leader} {} round {round} epoch {peer_epoch}", show(*zxid))
         }
-        Output::Connect { leader } => format!("connect {leader}"),
-        Output::Send { link, packet } => format!("send {link}: {}", show_packet(packet)),
-        Output::SendSnapshot { link, zxid } => format!("send {link}: SNAP {} with snapshot", show(*zxid)),
-        Output::ReadHistory { link, after, through, begun } => {
+        ZabOutput::Connect { leader } => format!("connect {leader}"),
+        ZabOutput::Send { link, packet } => format!("send {link}: {}", show_packet(packet)),
+        ZabOutput::SendSnapshot { link, zxid } => format!("send {link}: SNAP {} with snapshot", show(*zxid)),
+        ZabOutput::ReadHistory { link, after, through, begun } => {
             let begun = if *begun { ", DIFF in progress" } else { "" };
             format!("read log for {link} after {} through {}{begun}", show(*after), show(*through))
         }
-        Output::Flush { link } => format!("flush {link}"),
-        Output::SetReading { link, on } => format!("{} {link}", if *on { "resume reading" } else { "pause reading" }),
-        Output::Disconnect { link } => format!("disconnect {link}"),
-        Output::Committed { zxid, payload } => format!("committed {} {}", show(*zxid), text(payload)),
-        Output::Reachable(members) => format!("reachable: {}", show_ids(members)),
-        Output::MembersProposed(members) => format!("config proposed: {}", show_members(members)),
-        Output::Activated(members) => format!("config activated: {}", show_members(members)),
-        Output::RoleChanged(role) => match role {
-            Role::Looking => "looking".to_owned(),
-            Role::Leading { epoch } => format!("leading in epoch {epoch}"),
-            Role::Following { leader, epoch } => format!("following {leader} in epoch {epoch}"),
-            Role::Observing { leader, epoch } => format!("observing {leader} in epoch {epoch}"),
+        ZabOutput::Flush { link } => format!("flush {link}"),
+        ZabOutput::SetReading { link, on } => {
+            format!("{} {link}", if *on { "resume reading" } else { "pause reading" })
+        }
+        ZabOutput::Disconnect { link } => format!("disconnect {link}"),
+        ZabOutput::Committed { zxid, payload } => format!("committed {} {}", show(*zxid), text(payload)),
+        ZabOutput::Reachable(members) => format!("reachable: {}", show_ids(members)),
+        ZabOutput::MembersProposed(members) => format!("config proposed: {}", show_members(members)),
+        ZabOutput::Activated(members) => format!("config activated: {}", show_members(members)),
+        ZabOutput::RoleChanged(role) => match role {
+            ZabRole::Looking => "looking".to_owned(),
+            ZabRole::Leading { epoch } => format!("leading in epoch {epoch}"),
+            ZabRole::Following { leader, epoch } => format!("following {leader} in epoch {epoch}"),
+            ZabRole::Observing { leader, epoch } => format!("observing {leader} in epoch {epoch}"),
         },
-        Output::ForwardedRequest { link, request } => {
+        ZabOutput::ForwardedRequest { link, request } => {
             format!("request from link {link}: {} {} {}", request.session, request.cxid, request.op)
         }
-        Output::SessionsTouched(touches) => {
+        ZabOutput::SessionsTouched(touches) => {
             format!("touched {:?}", touches.iter().map(|touch| touch.session).collect::<Vec<_>>())
         }
-        Output::RevalidateSession { link, session, .. } => format!("revalidate session {session} for link {link}"),
-        Output::SessionRevalidated { session, valid } => format!("session {session} is valid: {valid}"),
-        Output::Synced => "synced".to_owned(),
-        Output::Resigned => "resigned".to_owned(),
+        ZabOutput::RevalidateSession { link, session, .. } => format!("revalidate session {session} for link {link}"),
+        ZabOutput::SessionRevalidated { session, valid } => format!("session {session} is valid: {valid}"),
+        ZabOutput::Synced => "synced".to_owned(),
+        ZabOutput::Resigned => "resigned".to_owned(),
     }
 }

@@ -1,7 +1,7 @@
 //! Parses the arguments of `harness compare` after `--` into a list of loads.
 
 use clap::{Parser, ValueEnum};
-use menagerie::bench::{BenchError, BenchOptions, Workload};
+use menagerie::bench::{BenchError, BenchOptions, BenchWorkload};
 
 /// A load's options, named by the arguments they were parsed from.
 pub(super) struct NamedLoad {
@@ -53,7 +53,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedLoad>, BenchError> 
 }
 
 fn starts_load(word: &str) -> bool {
-    Workload::from_str(word, false).is_ok() || matches!(option(word), "--znodes" | "--sessions")
+    BenchWorkload::from_str(word, false).is_ok() || matches!(option(word), "--znodes" | "--sessions")
 }
 
 /// Strips the `=value` suffix from an option.
@@ -78,11 +78,11 @@ fn accepts_option(load: &[&str], option: &[&str]) -> bool {
 }
 
 fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedLoad, BenchError> {
-    let line = LoadParser::try_parse_from([common, load].concat());
-    let wrong = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
-    let LoadParser { options, kill_leader } = line.map_err(wrong)?;
+    let parsed_load = LoadParser::try_parse_from([common, load].concat());
+    let usage_error = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
+    let LoadParser { options, kill_leader } = parsed_load.map_err(usage_error)?;
     options.check()?;
-    if kill_leader && options.workload == Some(Workload::Watch) {
+    if kill_leader && options.workload == Some(BenchWorkload::Watch) {
         return Err(BenchError::Usage("--kill-leader applies to the other workloads, not to `watch`".to_owned()));
     }
     Ok(NamedLoad { name: load.join(" "), options, kill_leader })
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn invalid_loads_are_reported() {
-        let wrong = [
+        let cases = [
             ("", "expected a load"),
             ("--depth 3", "expected a load"),
             ("get --connect h:1", "not allowed in a load"),
@@ -137,9 +137,9 @@ mod tests {
             ("set --raw --kill-leader", "cannot be used with"),
             ("--deep 3 get set", "'--deep'"),
         ];
-        for (words, why) in wrong {
+        for (words, expected_message) in cases {
             let error = parse(&[words.to_owned()]).err().unwrap().to_string();
-            assert!(error.contains(why), "{words}: {error}");
+            assert!(error.contains(expected_message), "{words}: {error}");
         }
     }
 }

@@ -18,7 +18,7 @@ use menagerie::bench::{BenchError, BenchOptions, InterruptCounter, exit_code, me
 
 use loads::NamedLoad;
 use server::SpawnedServer;
-use table::{ComparisonTable, Measurement, SIDES};
+use table::{ComparisonTable, LoadMeasurement, SIDES};
 use target::CompareTarget;
 
 /// The arguments of `harness compare`.
@@ -95,11 +95,11 @@ async fn compare_and_print(options: &CompareOptions) -> Result<u8, BenchError> {
 /// Runs the rounds and returns the results. After an interrupt, returns the results completed so far.
 async fn compare(options: &CompareOptions, interrupt: &mut InterruptCounter) -> Result<ComparisonTable, BenchError> {
     let loads = loads::parse(&options.loads)?;
-    let given: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
+    let target_args: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
     let parse = |(text, side): (&&String, &str)| CompareTarget::parse(text, &format!("--{side}"), options.members);
-    let targets = given.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
+    let targets = target_args.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
     let directory = options.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut table = ComparisonTable::new(&given, &loads);
+    let mut table = ComparisonTable::new(&target_args, &loads);
     for round in 0..options.rounds {
         for (number, load) in loads.iter().enumerate() {
             let mut measurements = BTreeMap::new();
@@ -134,16 +134,16 @@ async fn run_load(
     load: &NamedLoad,
     directory: &Path,
     interrupt: &mut InterruptCounter,
-) -> Result<Measurement, BenchError> {
+) -> Result<LoadMeasurement, BenchError> {
     let command = match target {
         CompareTarget::Running(hosts) if load.kill_leader => {
-            let why =
+            let message =
                 format!("--kill-leader: {hosts} is already running; only members that `compare` starts can be killed");
-            return Err(BenchError::Usage(why));
+            return Err(BenchError::Usage(message));
         }
         CompareTarget::Running(hosts) => {
             let options = BenchOptions { connect: hosts.clone(), ..load.options.clone() };
-            return measure(&options, interrupt).await.map(Measurement::from);
+            return measure(&options, interrupt).await.map(LoadMeasurement::from);
         }
         CompareTarget::Command(command) => command,
     };
@@ -158,8 +158,8 @@ async fn run_load(
     if load.kill_leader {
         return measure_failover(&mut server, &options, interrupt).await;
     }
-    let report = measure(&options, interrupt).await.map_err(|failure| server.explain(failure))?;
-    let mut measurement = Measurement::from(report);
+    let report = measure(&options, interrupt).await.map_err(|failure| server.exit_error_or(failure))?;
+    let mut measurement = LoadMeasurement::from(report);
     if options.znodes.is_some() && !interrupt.is_interrupted() {
         let restart = interrupt.run_until_interrupted(server.restart()).await?;
         measurement.metrics.push(("restart_seconds", restart.as_secs_f64()));
@@ -172,7 +172,7 @@ async fn measure_failover(
     server: &mut SpawnedServer,
     options: &BenchOptions,
     interrupt: &mut InterruptCounter,
-) -> Result<Measurement, BenchError> {
+) -> Result<LoadMeasurement, BenchError> {
     let half = async {
         options.measurement_started.notified().await;
         tokio::time::sleep(Duration::from_secs(options.seconds) / 2).await;
@@ -180,13 +180,13 @@ async fn measure_failover(
     let mut measured = pin!(measure(options, interrupt));
     tokio::select! {
         // The measurement finishes first only if it fails or is interrupted.
-        report = &mut measured => return report.map(Measurement::from),
+        report = &mut measured => return report.map(LoadMeasurement::from),
         killed = server.kill_leader_after(half) => killed?,
     }
     let report = measured.await?;
     let pause = report.longest_pause.map(|pause| ("failover_pause_ms", pause.as_secs_f64() * 1e3));
     // Requests are expected to fail when the leader is killed, so they do not count as errors.
-    let mut measurement = Measurement { errors: 0, ..Measurement::from(report) };
+    let mut measurement = LoadMeasurement { errors: 0, ..LoadMeasurement::from(report) };
     measurement.metrics.extend(pause);
     Ok(measurement)
 }

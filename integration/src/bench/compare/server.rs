@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::target::CommandTemplate;
+use super::target::ServerCommandTemplate;
 
 /// Time limit from starting a server until it accepts its first session.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
@@ -39,7 +39,7 @@ const LOG_TAIL_LINES: usize = 5;
 
 /// A standalone server or an ensemble, started for one load. Dropping it kills all members and removes their data.
 pub(super) struct SpawnedServer {
-    members: Vec<MemberProcess>,
+    members: Vec<SpawnedMember>,
     /// Declared after `members`, so that the directory is removed only after they have been killed.
     _directory: TempDir,
 }
@@ -47,7 +47,11 @@ pub(super) struct SpawnedServer {
 impl SpawnedServer {
     /// Starts the members in empty directories under `parent` and waits until each accepts a session. Dropping the
     /// future kills them.
-    pub(super) async fn start(template: &CommandTemplate, members: u16, parent: &Path) -> Result<Self, BenchError> {
+    pub(super) async fn start(
+        template: &ServerCommandTemplate,
+        members: u16,
+        parent: &Path,
+    ) -> Result<Self, BenchError> {
         let directory = tempfile::Builder::new().prefix("menagerie-compare-").tempdir_in(parent)?;
         let home = directory.path().to_string_lossy();
         // The path is inserted into a shell command without quoting, so it must not contain special characters.
@@ -57,12 +61,12 @@ impl SpawnedServer {
             )));
         }
         let member_configs =
-            (1..=members).map(|id| MemberConfig::new(id, directory.path())).collect::<Result<Vec<_>, _>>()?;
+            (1..=members).map(|id| BenchMemberConfig::new(id, directory.path())).collect::<Result<Vec<_>, _>>()?;
         for member_config in &member_configs {
             member_config.write(&member_configs)?;
         }
-        let start = |member_config: &MemberConfig| {
-            MemberProcess::start(
+        let start = |member_config: &BenchMemberConfig| {
+            SpawnedMember::start(
                 template.fill(member_config.port, &member_config.data(), &member_config.config()),
                 member_config,
             )
@@ -75,7 +79,7 @@ impl SpawnedServer {
 
     /// Returns a connect string that lists all members.
     pub(super) fn hosts(&self) -> String {
-        self.members.iter().map(MemberProcess::host).collect::<Vec<_>>().join(",")
+        self.members.iter().map(SpawnedMember::host).collect::<Vec<_>>().join(",")
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
@@ -90,7 +94,7 @@ impl SpawnedServer {
         }
         let began = Instant::now();
         for member in &mut self.members {
-            member.process = ProcessGroup::start(&member.command, &member.log)?;
+            member.process = ProcessGroupGuard::start(&member.command, &member.log)?;
         }
         self.wait_until_ready().await?;
         Ok(began.elapsed())
@@ -117,24 +121,24 @@ impl SpawnedServer {
 
     /// Returns the exit status and log tail of a member that has exited, as a better explanation than `failure`.
     /// Returns `failure` if all members are still running.
-    pub(super) fn explain(&mut self, failure: BenchError) -> BenchError {
-        self.members.iter_mut().find_map(MemberProcess::exit_error).unwrap_or(failure)
+    pub(super) fn exit_error_or(&mut self, failure: BenchError) -> BenchError {
+        self.members.iter_mut().find_map(SpawnedMember::exit_error).unwrap_or(failure)
     }
 }
 
 /// The id, directory and ports assigned to a member before it starts.
-struct MemberConfig {
+struct BenchMemberConfig {
     id: u16,
     home: PathBuf,
     port: u16,
     /// The quorum port and the election port.
-    peers: [u16; 2],
+    peer_ports: [u16; 2],
 }
 
-impl MemberConfig {
+impl BenchMemberConfig {
     fn new(id: u16, parent: &Path) -> io::Result<Self> {
         let home = parent.join(id.to_string());
-        Ok(Self { id, home, port: port::free()?, peers: [port::free()?, port::free()?] })
+        Ok(Self { id, home, port: port::free()?, peer_ports: [port::free()?, port::free()?] })
     }
 
     fn data(&self) -> PathBuf {
@@ -157,8 +161,8 @@ impl MemberConfig {
         );
         if all.len() > 1 {
             fs::write(data.join("myid"), self.id.to_string())?;
-            for Self { id, peers: [leader, votes], .. } in all {
-                let _ = writeln!(config, "server.{id}={}:{leader}:{votes}", Ipv4Addr::LOCALHOST);
+            for Self { id, peer_ports: [quorum_port, election_port], .. } in all {
+                let _ = writeln!(config, "server.{id}={}:{quorum_port}:{election_port}", Ipv4Addr::LOCALHOST);
             }
         }
         fs::write(self.config(), config)
@@ -166,17 +170,17 @@ impl MemberConfig {
 }
 
 /// A member process started by `harness compare`.
-struct MemberProcess {
-    process: ProcessGroup,
+struct SpawnedMember {
+    process: ProcessGroupGuard,
     command: String,
     port: u16,
     log: PathBuf,
 }
 
-impl MemberProcess {
-    fn start(command: String, member_config: &MemberConfig) -> io::Result<Self> {
+impl SpawnedMember {
+    fn start(command: String, member_config: &BenchMemberConfig) -> io::Result<Self> {
         let log = member_config.home.join("log");
-        Ok(Self { process: ProcessGroup::start(&command, &log)?, command, port: member_config.port, log })
+        Ok(Self { process: ProcessGroupGuard::start(&command, &log)?, command, port: member_config.port, log })
     }
 
     fn host(&self) -> String {
@@ -254,9 +258,9 @@ async fn wait_for_session(host: String) {
 }
 
 /// A child process and its descendants. Dropping this value kills the whole process group.
-struct ProcessGroup(Child);
+struct ProcessGroupGuard(Child);
 
-impl ProcessGroup {
+impl ProcessGroupGuard {
     /// Starts a shell command, appending its standard output and standard error to the file `log`.
     fn start(command: &str, log: &Path) -> io::Result<Self> {
         let log = File::options().create(true).append(true).open(log)?;
@@ -289,7 +293,7 @@ impl ProcessGroup {
     }
 }
 
-impl Drop for ProcessGroup {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         self.kill();
     }

@@ -11,7 +11,7 @@ use super::loads::NamedLoad;
 pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
 
 /// The result of one load on one server.
-pub(super) struct Measurement {
+pub(super) struct LoadMeasurement {
     /// Operations per second.
     pub(super) rate: f64,
     pub(super) metrics: Vec<(&'static str, f64)>,
@@ -19,7 +19,7 @@ pub(super) struct Measurement {
     pub(super) errors: u64,
 }
 
-impl From<BenchReport> for Measurement {
+impl From<BenchReport> for LoadMeasurement {
     fn from(report: BenchReport) -> Self {
         Self { rate: report.rate(), metrics: report.metrics(), errors: report.errors.values().sum() }
     }
@@ -42,19 +42,19 @@ struct LoadResults {
 struct MetricRow {
     name: &'static str,
     pairs: Vec<[f64; 2]>,
-    /// The values of server c, if it reported this metric.
+    /// The values of the optional third server (c), one for each round in which it reported this metric.
     third: Vec<f64>,
 }
 
 impl ComparisonTable {
-    /// Creates an empty table.
+    /// Creates a table for the given servers and loads, without any results.
     pub(super) fn new(targets: &[&String], loads: &[NamedLoad]) -> Self {
         let loads = loads.iter().map(|load| LoadResults { load: load.name.clone(), rows: Vec::new() }).collect();
         Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
     }
 
     /// Adds one round of results for the load at index `load`. Skips metrics that only one of a and b reported.
-    pub(super) fn add(&mut self, load: usize, measurements: &[Measurement]) {
+    pub(super) fn add(&mut self, load: usize, measurements: &[LoadMeasurement]) {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;
         }

@@ -9,12 +9,12 @@ use menagerie::bench::BenchError;
 pub(super) enum CompareTarget {
     /// The connect string of a server or ensemble that is already running.
     Running(String),
-    Command(CommandTemplate),
+    Command(ServerCommandTemplate),
 }
 
 /// A start command with the placeholders `{port}` and `{data}`, or `{config}`.
 #[derive(Debug)]
-pub(super) struct CommandTemplate(String);
+pub(super) struct ServerCommandTemplate(String);
 
 impl CompareTarget {
     /// Parses `text` as a command if it contains placeholders, and otherwise as an address, which must not contain
@@ -22,8 +22,8 @@ impl CompareTarget {
     pub(super) fn parse(text: &str, option: &str, members: u16) -> Result<Self, BenchError> {
         let [config, port, data] = ["{config}", "{port}", "{data}"].map(|placeholder| text.contains(placeholder));
         match (config, port, data) {
-            (true, false, false) => Ok(Self::Command(CommandTemplate(text.to_owned()))),
-            (false, true, true) if members == 1 => Ok(Self::Command(CommandTemplate(text.to_owned()))),
+            (true, false, false) => Ok(Self::Command(ServerCommandTemplate(text.to_owned()))),
+            (false, true, true) if members == 1 => Ok(Self::Command(ServerCommandTemplate(text.to_owned()))),
             (false, true, true) => Err(BenchError::Usage(format!(
                 "{option}: a command for {members} members must contain {{config}} in place of the member's zoo.cfg"
             ))),
@@ -37,7 +37,7 @@ impl CompareTarget {
     }
 }
 
-impl CommandTemplate {
+impl ServerCommandTemplate {
     /// Returns the command for one member, with the placeholders replaced.
     pub(super) fn fill(&self, port: u16, data: &Path, config: &Path) -> String {
         let [data, config] = [data, config].map(|path| path.to_string_lossy().into_owned());

@@ -7,7 +7,7 @@ use super::counters::ServerCounters;
 use super::stats::HandoverStats;
 use crate::TestResult;
 use crate::harness::interactive::InteractiveProcess;
-use crate::harness::server::Server;
+use crate::harness::server::ServerProcess;
 
 /// A child process that runs the lock contenders of one client library.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl ContenderProcess {
     }
 
     /// Passes the lock at `path` once through all contenders. No other client may use the server meanwhile.
-    pub fn round(&mut self, server: &Server, path: &str) -> TestResult<HandoverStats> {
+    pub fn round(&mut self, server: &ServerProcess, path: &str) -> TestResult<HandoverStats> {
         let baseline_watches = ServerCounters::read(server.port())?.watches;
         self.process.send_and_expect(&format!("round {path}"), "queued\n")?;
         let before = ServerCounters::wait_for_watches(server.port(), baseline_watches + self.watches)?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{self, Binary, Profile};
+use menagerie_integration::harness::binary::{self, CargoProfile, MenagerieBinary};
 use serde_json::Value;
 
 /// The `--binary` option.
@@ -17,40 +17,42 @@ pub(crate) struct BinaryArg {
 
 impl BinaryArg {
     /// Returns the given binary, or builds one with `profile`.
-    pub(crate) fn or_build(&self, profile: Profile) -> TestResult<Binary> {
+    pub(crate) fn or_build(&self, profile: CargoProfile) -> TestResult<MenagerieBinary> {
         Ok(match &self.binary {
-            Some(file) => Binary::at(file.canonicalize().map_err(|error| format!("{}: {error}", file.display()))?),
+            Some(file) => {
+                MenagerieBinary::at(file.canonicalize().map_err(|error| format!("{}: {error}", file.display()))?)
+            }
             None => binary::binary(profile)?,
         })
     }
 }
 
 /// A running `menagerie bench`.
-pub(crate) struct Bench(Child);
+pub(crate) struct LoadGeneratorProcess(Child);
 
 /// The JSON output of `menagerie bench`.
-pub(crate) struct BenchResult(Value);
+pub(crate) struct BenchOutput(Value);
 
-impl Bench {
+impl LoadGeneratorProcess {
     /// Starts the space-separated `workload` against `hosts`. `extra` holds further arguments.
-    pub(crate) fn start(binary: &Binary, hosts: &str, workload: &str, extra: &[&str]) -> TestResult<Self> {
+    pub(crate) fn start(binary: &MenagerieBinary, hosts: &str, workload: &str, extra: &[&str]) -> TestResult<Self> {
         let mut command = binary.command();
         command.args(["bench", "--json", "--connect", hosts]).args(extra).args(workload.split(' '));
-        Ok(Bench(command.stdout(Stdio::piped()).spawn()?))
+        Ok(LoadGeneratorProcess(command.stdout(Stdio::piped()).spawn()?))
     }
 
     /// Waits for the result. Fails if any request failed.
-    pub(crate) fn finish(self) -> TestResult<BenchResult> {
+    pub(crate) fn finish(self) -> TestResult<BenchOutput> {
         let output = self.0.wait_with_output()?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             return Err(format!("menagerie bench failed with {}\n{text}", output.status).into());
         }
-        Ok(BenchResult(serde_json::from_slice(&output.stdout)?))
+        Ok(BenchOutput(serde_json::from_slice(&output.stdout)?))
     }
 }
 
-impl BenchResult {
+impl BenchOutput {
     /// Returns the number at a JSON pointer, such as `/server/rss_kib`.
     pub(crate) fn number(&self, pointer: &str) -> TestResult<f64> {
         let value = self.0.pointer(pointer).and_then(Value::as_f64);

@@ -2,11 +2,11 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::chaos::{self, MEMBERS};
-use menagerie_integration::harness::ensemble::network::Network;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::ensemble::network::NamespaceNetwork;
+use menagerie_integration::harness::software::ServerSoftware;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct ChaosArgs {
     /// The number of faults
     #[arg(long, default_value_t = 24)]
     steps: usize,
@@ -19,16 +19,16 @@ pub(crate) struct Args {
     /// Test Apache ZooKeeper instead of Menagerie
     #[arg(long)]
     zookeeper: bool,
-    /// Set by `Network::rerun_inside`.
+    /// Set by `NamespaceNetwork::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,
 }
 
-pub(crate) fn run(args: &Args) -> TestResult {
-    let software = if args.zookeeper { Software::zookeeper()? } else { Some(Software::menagerie()?) };
+pub(crate) fn run(args: &ChaosArgs) -> TestResult {
+    let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
     let Some(software) = software else { return Ok(()) };
     let Some(prefix) = &args.inside else {
-        return Ok(Network::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
+        return Ok(NamespaceNetwork::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
     };
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
     println!("{} steps, {} clients, --seed {seed}, {}", args.steps, args.clients, software.name());

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::interop::differential::step::Script;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::differential::step::DifferentialScript;
 use menagerie_integration::interop::differential::{compare, fuzz, parse, transcript};
 use menagerie_integration::{TestResult, workspace};
 
 #[derive(clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum DifferentialCommand {
     /// Run scripts on both servers and write their transcripts; all scripts by default
     Record { scripts: Vec<PathBuf> },
     /// Run scripts on both servers and print every difference; all scripts by default
@@ -29,26 +29,27 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) fn run(command: &Command) -> TestResult {
+pub(crate) fn run(command: &DifferentialCommand) -> TestResult {
     match command {
-        Command::Record { scripts } => for_each_script(scripts, record),
-        Command::Play { scripts } => for_each_script(scripts, play),
-        Command::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
+        DifferentialCommand::Record { scripts } => for_each_script(scripts, record),
+        DifferentialCommand::Play { scripts } => for_each_script(scripts, play),
+        DifferentialCommand::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
     }
 }
 
 fn random(steps: usize, seed: u64, menagerie_only: bool) -> TestResult {
-    let menagerie = Software::menagerie()?;
+    let menagerie = ServerSoftware::menagerie()?;
     let implementations = if menagerie_only {
         [menagerie.clone(), menagerie]
     } else {
-        let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+        let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
         [zookeeper, menagerie]
     };
     let servers = fuzz::servers(&implementations)?;
     let start = Instant::now();
-    let result =
-        fuzz::find_mismatch(servers.each_ref().map(Server::port), steps, seed, || fuzz::servers(&implementations))?;
+    let result = fuzz::find_mismatch(servers.each_ref().map(ServerProcess::port), steps, seed, || {
+        fuzz::servers(&implementations)
+    })?;
     let seconds = start.elapsed().as_secs_f64();
     println!(
         "seed {seed}: {} steps in {seconds:.1} s; {} difference",
@@ -59,15 +60,18 @@ fn random(steps: usize, seed: u64, menagerie_only: bool) -> TestResult {
         result.outcome_counts.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     println!("replies: {}", reply_counts.join(", "));
     let Some(found) = result.counterexample else { return Ok(()) };
-    let names = implementations.each_ref().map(Software::name);
+    let names = implementations.each_ref().map(ServerSoftware::name);
     println!("\n{}", compare::describe("found", &found.script, &found.mismatch, names));
     println!("# episode seed {}\n{}", found.seed, found.script);
     Err("a difference was found".into())
 }
 
-fn for_each_script(files: &[PathBuf], action: fn(&Path, &Script, &[Software]) -> TestResult) -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let implementations = [zookeeper, Software::menagerie()?];
+fn for_each_script(
+    files: &[PathBuf],
+    action: fn(&Path, &DifferentialScript, &[ServerSoftware]) -> TestResult,
+) -> TestResult {
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let implementations = [zookeeper, ServerSoftware::menagerie()?];
     let files =
         if files.is_empty() { workspace::files("integration/tests/differential", "steps")? } else { files.to_vec() };
     for file in files {
@@ -77,14 +81,14 @@ fn for_each_script(files: &[PathBuf], action: fn(&Path, &Script, &[Software]) ->
     Ok(())
 }
 
-fn record(file: &Path, script: &Script, implementations: &[Software]) -> TestResult {
+fn record(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftware]) -> TestResult {
     let [zookeeper, menagerie] = play_on_both(script, implementations)?;
     let text = transcript::print(script, &zookeeper, &menagerie);
     std::fs::write(workspace::root().join(file).with_extension("expected"), text)?;
     Ok(())
 }
 
-fn play(file: &Path, script: &Script, implementations: &[Software]) -> TestResult {
+fn play(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftware]) -> TestResult {
     let [zookeeper, menagerie] = play_on_both(script, implementations)?;
     let mismatches = compare::mismatches(script, &zookeeper, &menagerie);
     println!("{}: {} steps, {} differences", file.display(), script.steps.len(), mismatches.len());
@@ -94,7 +98,10 @@ fn play(file: &Path, script: &Script, implementations: &[Software]) -> TestResul
     Ok(())
 }
 
-fn play_on_both(script: &Script, implementations: &[Software]) -> TestResult<[compare::Transcript; 2]> {
+fn play_on_both(
+    script: &DifferentialScript,
+    implementations: &[ServerSoftware],
+) -> TestResult<[compare::Transcript; 2]> {
     let played = compare::play(script, implementations)?;
     <[compare::Transcript; 2]>::try_from(played).map_err(|_| "expected exactly two transcripts".into())
 }

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{self, Profile};
+use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::failover::FailoverTest;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 
 /// Targets for Menagerie's median failover time: in milliseconds, and as a fraction of ZooKeeper's.
 const MAX_MEDIAN_MS: f64 = 150.0;
 const MAX_RATIO: f64 = 1.0 / 3.0;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct FailoverArgs {
     /// The number of leader kills on each side
     #[arg(long, default_value_t = 20)]
     rounds: usize,
@@ -23,9 +23,10 @@ pub(crate) struct Args {
 }
 
 #[tokio::main]
-pub(crate) async fn run(args: &Args) -> TestResult {
-    let mut tests = vec![FailoverTest::start(&Software::Menagerie(binary::binary(Profile::Release)?)).await?];
-    if let Some(zookeeper) = Software::zookeeper_for_benchmarks()? {
+pub(crate) async fn run(args: &FailoverArgs) -> TestResult {
+    let mut tests =
+        vec![FailoverTest::start(&ServerSoftware::Menagerie(binary::binary(CargoProfile::Release)?)).await?];
+    if let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? {
         tests.push(FailoverTest::start(&zookeeper).await?);
     }
     let mut pauses = vec![Vec::new(); tests.len()];

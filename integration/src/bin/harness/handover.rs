@@ -9,11 +9,11 @@ use menagerie_core::client::Client;
 use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
 use menagerie_integration::bench::handover::driver::ContenderProcess;
 use menagerie_integration::bench::handover::stats::HandoverStats;
-use menagerie_integration::harness::binary::{Profile, binary};
+use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::cargo;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::interop::frameworks::Curator;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::frameworks::CuratorInstall;
 use menagerie_integration::{TestResult, workspace};
 use menagerie_recipes::Lock;
 use menagerie_recipes::lock::LockGuard;
@@ -22,7 +22,7 @@ use menagerie_recipes::lock::LockGuard;
 const WARM_UP_ROUNDS: usize = 5;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct HandoverArgs {
     /// The number of measured rounds
     #[arg(long, default_value_t = 10)]
     rounds: usize,
@@ -31,8 +31,9 @@ pub(crate) struct Args {
     contenders: usize,
 }
 
-pub(crate) fn run(&Args { rounds, contenders }: &Args) -> TestResult {
-    let server = Server::start_with(Software::Menagerie(binary(Profile::Release)?), &[("tickTime", "10000")])?;
+pub(crate) fn run(&HandoverArgs { rounds, contenders }: &HandoverArgs) -> TestResult {
+    let server =
+        ServerProcess::start_with(ServerSoftware::Menagerie(binary(CargoProfile::Release)?), &[("tickTime", "10000")])?;
     let hosts = server.connect_string();
     let mut menagerie = Command::new(std::env::current_exe()?);
     menagerie.arg("lock-contenders");
@@ -42,7 +43,7 @@ pub(crate) fn run(&Args { rounds, contenders }: &Args) -> TestResult {
         ("menagerie", menagerie, predecessor_watches + contenders),
         ("zookeeper-client", Command::new(build_zookeeper_client()?), predecessor_watches),
     ];
-    if let Some(curator) = Curator::find()?.map(Curator::measured) {
+    if let Some(curator) = CuratorInstall::find()?.map(CuratorInstall::for_benchmarks) {
         programs.push(("Curator", curator.handover_contenders()?, predecessor_watches));
     }
     let mut libraries = Vec::new();

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::hostile::HostileTest;
-use menagerie_integration::harness::binary::Profile;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::faults::hostile::HostileInputTest;
+use menagerie_integration::harness::binary::CargoProfile;
+use menagerie_integration::harness::software::ServerSoftware;
 
 use crate::bench::BinaryArg;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct HostileArgs {
     /// How long to send malformed input
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
@@ -25,12 +25,12 @@ pub(crate) struct Args {
     binary: BinaryArg,
 }
 
-pub(crate) fn run(args: &Args) -> TestResult {
+pub(crate) fn run(args: &HostileArgs) -> TestResult {
     let duration = Duration::try_from_secs_f64(args.minutes * 60.0)?;
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
-    let software = Software::Menagerie(args.binary.or_build(Profile::Dev)?);
+    let software = ServerSoftware::Menagerie(args.binary.or_build(CargoProfile::Dev)?);
     println!("sending malformed input for {duration:?}, seed {seed}");
-    let test = HostileTest { duration, seed };
+    let test = HostileInputTest { duration, seed };
     println!("{}", if args.handshakes { test.run_handshakes(software)? } else { test.run(software)? });
     Ok(())
 }

@@ -8,7 +8,7 @@ use menagerie_integration::TestResult;
 use menagerie_recipes::Lock;
 
 #[derive(clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum LockWorkerCommand {
     /// Increment the number in a file under the lock, `rounds` times
     Count { hosts: String, lock: String, file: String, rounds: u32 },
     /// Acquire the lock and hold it until killed
@@ -16,10 +16,10 @@ pub(crate) enum Command {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(command: &Command) -> TestResult {
+pub(crate) async fn run(command: &LockWorkerCommand) -> TestResult {
     match command {
-        Command::Count { hosts, lock, file, rounds } => count(hosts, lock, file, *rounds).await,
-        Command::Hold { hosts, lock } => hold(hosts, lock).await,
+        LockWorkerCommand::Count { hosts, lock, file, rounds } => count(hosts, lock, file, *rounds).await,
+        LockWorkerCommand::Hold { hosts, lock } => hold(hosts, lock).await,
     }
 }
 

@@ -27,67 +27,67 @@ use menagerie_integration::faults::stress::idle_sessions;
 /// Fault tests and benchmarks for Menagerie. Exits with 1 if a check fails or a target is missed.
 #[derive(Parser)]
 #[command(name = "harness")]
-enum Command {
+enum HarnessCommand {
     /// Kill, pause and partition servers under load, then check the clients' histories (needs network namespaces)
-    Chaos(chaos::Args),
+    Chaos(chaos::ChaosArgs),
     /// Run the same loads on two servers alternately and compare the results
     Compare(compare::CompareOptions),
     /// Send the same requests to ZooKeeper and Menagerie and compare the replies
     #[command(subcommand)]
-    Differential(differential::Command),
+    Differential(differential::DifferentialCommand),
     /// Kill the leader under load and measure the time to the next acknowledged write
-    Failover(failover::Args),
+    Failover(failover::FailoverArgs),
     /// Measure lock handover among many contenders, for Menagerie, zookeeper-client and Curator
-    Handover(handover::Args),
+    Handover(handover::HandoverArgs),
     /// Send malformed input to a server while healthy clients use it
-    Hostile(hostile::Args),
+    Hostile(hostile::HostileArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
-    Migration(migration::Args),
+    Migration(migration::MigrationArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
-    QueueRate(queue_rate::Args),
+    QueueRate(queue_rate::QueueRateArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
-    SideBySide(side_by_side::Args),
+    SideBySide(side_by_side::SideBySideArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report
-    Soak(soak::Args),
+    Soak(soak::SoakArgs),
     /// Run an overload or stall scenario on three servers and compare the results with targets
-    Stress(stress::Args),
+    Stress(stress::StressArgs),
     /// Measure the cost of giving a session a dedicated thread
-    ThreadCost(thread_cost::Args),
+    ThreadCost(thread_cost::ThreadCostArgs),
     /// Compare the CPU and memory cost of mutual TLS in Menagerie and ZooKeeper
-    TlsCost(tls_cost::Args),
+    TlsCost(tls_cost::TlsCostArgs),
 
     #[command(hide = true)]
-    HoldSessions(idle_sessions::HoldArgs),
+    HoldSessions(idle_sessions::HoldSessionsArgs),
     #[command(hide = true)]
     LockContenders { hosts: String, contenders: usize },
     #[command(hide = true, subcommand)]
-    LockWorker(lock_worker::Command),
+    LockWorker(lock_worker::LockWorkerCommand),
     #[command(hide = true)]
     QueueConsumer { prefetch: usize, hosts: String },
     #[command(hide = true)]
-    RecipePeer(recipe_peer::Args),
+    RecipePeer(recipe_peer::RecipePeerArgs),
 }
 
 fn main() -> ExitCode {
-    let result = match Command::parse() {
-        Command::Chaos(args) => chaos::run(&args),
-        Command::Compare(options) => return compare::run(&options).into(),
-        Command::Differential(command) => differential::run(&command),
-        Command::Failover(args) => failover::run(&args),
-        Command::Handover(args) => handover::run(&args),
-        Command::Hostile(args) => hostile::run(&args),
-        Command::Migration(args) => migration::run(&args),
-        Command::QueueRate(args) => queue_rate::run(&args),
-        Command::SideBySide(args) => side_by_side::run(&args),
-        Command::Soak(args) => soak::run(args),
-        Command::Stress(args) => stress::run(&args),
-        Command::ThreadCost(args) => thread_cost::run(&args),
-        Command::TlsCost(args) => tls_cost::run(&args),
-        Command::HoldSessions(args) => stress::hold_sessions(args),
-        Command::LockContenders { hosts, contenders } => handover::contend(&hosts, contenders),
-        Command::LockWorker(command) => lock_worker::run(&command),
-        Command::QueueConsumer { prefetch, hosts } => queue_rate::consume(prefetch, &hosts),
-        Command::RecipePeer(args) => recipe_peer::run(args),
+    let result = match HarnessCommand::parse() {
+        HarnessCommand::Chaos(args) => chaos::run(&args),
+        HarnessCommand::Compare(options) => return compare::run(&options).into(),
+        HarnessCommand::Differential(command) => differential::run(&command),
+        HarnessCommand::Failover(args) => failover::run(&args),
+        HarnessCommand::Handover(args) => handover::run(&args),
+        HarnessCommand::Hostile(args) => hostile::run(&args),
+        HarnessCommand::Migration(args) => migration::run(&args),
+        HarnessCommand::QueueRate(args) => queue_rate::run(&args),
+        HarnessCommand::SideBySide(args) => side_by_side::run(&args),
+        HarnessCommand::Soak(args) => soak::run(args),
+        HarnessCommand::Stress(args) => stress::run(&args),
+        HarnessCommand::ThreadCost(args) => thread_cost::run(&args),
+        HarnessCommand::TlsCost(args) => tls_cost::run(&args),
+        HarnessCommand::HoldSessions(args) => stress::hold_sessions(args),
+        HarnessCommand::LockContenders { hosts, contenders } => handover::contend(&hosts, contenders),
+        HarnessCommand::LockWorker(command) => lock_worker::run(&command),
+        HarnessCommand::QueueConsumer { prefetch, hosts } => queue_rate::consume(prefetch, &hosts),
+        HarnessCommand::RecipePeer(args) => recipe_peer::run(args),
     };
     let Err(error) = result else { return ExitCode::SUCCESS };
     eprintln!("error: {error}");

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::rolling::RollingMigration;
-use menagerie_integration::harness::binary::{self, Profile};
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::binary::{self, CargoProfile};
+use menagerie_integration::harness::software::ServerSoftware;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct MigrationArgs {
     /// The number of round trips
     #[arg(long, default_value_t = 1)]
     rounds: usize,
 }
 
 #[tokio::main]
-pub(crate) async fn run(args: &Args) -> TestResult {
-    let menagerie = Software::Menagerie(binary::binary(Profile::Release)?);
-    let Some(zookeeper) = Software::zookeeper_for_benchmarks()? else { return Ok(()) };
+pub(crate) async fn run(args: &MigrationArgs) -> TestResult {
+    let menagerie = ServerSoftware::Menagerie(binary::binary(CargoProfile::Release)?);
+    let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
     let mut rolling = RollingMigration::start(&zookeeper).await?;
     let mut steps = Vec::new();
     for _ in 0..args.rounds {

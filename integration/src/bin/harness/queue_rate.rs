@@ -1,6 +1,6 @@
 //! `harness queue-rate`: measures how many items per second one and four consumer processes take and acknowledge.
-//! Compares our `Queue`, Curator's `DistributedQueue` with locks, and Kazoo's `LockingQueue` and `Queue` (which loses
-//! an item if its consumer dies) on one Menagerie server.
+//! Compares Menagerie's `Queue`, Curator's `DistributedQueue` with locks, and Kazoo's `LockingQueue` and `Queue` (which
+//! loses an item if its consumer dies) on one Menagerie server.
 
 use std::io::{self, BufRead};
 use std::process::Command;
@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use futures_util::TryStreamExt;
 use menagerie_core::client::Client;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{Profile, binary};
+use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::interop::frameworks::{Curator, Kazoo};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::frameworks::{CuratorInstall, KazooInstall};
 use menagerie_recipes::Queue;
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::queue::Layout;
+use menagerie_recipes::queue::QueueLayout;
 
 const CONSUMERS: usize = 4;
 
@@ -29,12 +29,12 @@ const MAX_ROUND_SECONDS: u64 = 10;
 /// The consumer processes of one client library, and the znode layout of its queue.
 struct ConsumerGroup {
     name: &'static str,
-    layout: Layout,
+    layout: QueueLayout,
     consumers: Vec<InteractiveProcess>,
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct QueueRateArgs {
     /// The number of items taken in each round
     #[arg(long, default_value_t = 4_000)]
     takes: usize,
@@ -44,12 +44,12 @@ pub(crate) struct Args {
 }
 
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn run(args: &Args) -> TestResult {
+pub(crate) async fn run(args: &QueueRateArgs) -> TestResult {
     let takes = args.takes;
     // Build the server with the same profile as this program.
-    let profile = if cfg!(debug_assertions) { Profile::Dev } else { Profile::Release };
-    let software = Software::Menagerie(binary(profile)?);
-    let server = Server::start_with(software, &[("maxClientCnxns", "0")])?;
+    let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
+    let software = ServerSoftware::Menagerie(binary(profile)?);
+    let server = ServerProcess::start_with(software, &[("maxClientCnxns", "0")])?;
     let client = Client::connect(server.connect_string()).await?;
     let mut groups = start_consumer_groups(&server.connect_string())?;
     // An unmeasured round lets the JVM compile its hot paths.
@@ -78,15 +78,18 @@ fn start_consumer_groups(hosts: &str) -> TestResult<Vec<ConsumerGroup>> {
         Ok(program)
     };
     let mut groups = vec![
-        ConsumerGroup::start("menagerie", Layout::Curator, hosts, || menagerie("0"))?,
-        ConsumerGroup::start("menagerie, 16 ahead", Layout::Curator, hosts, || menagerie("16"))?,
+        ConsumerGroup::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
+        ConsumerGroup::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
     ];
-    if let Some(curator) = Curator::find()?.map(Curator::measured) {
-        groups.push(ConsumerGroup::start("Curator", Layout::Curator, hosts, || Ok(curator.consumer()?))?);
+    if let Some(curator) = CuratorInstall::find()?.map(CuratorInstall::for_benchmarks) {
+        groups.push(ConsumerGroup::start("Curator", QueueLayout::Curator, hosts, || Ok(curator.consumer()?))?);
     }
-    if let Some(kazoo) = Kazoo::find()? {
-        groups.push(ConsumerGroup::start("Kazoo, locking", Layout::Kazoo, hosts, || Ok(kazoo.consumer("locking")))?);
-        groups.push(ConsumerGroup::start("Kazoo, plain", Layout::KazooPlain, hosts, || Ok(kazoo.consumer("plain")))?);
+    if let Some(kazoo) = KazooInstall::find()? {
+        groups
+            .push(ConsumerGroup::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || Ok(kazoo.consumer("locking")))?);
+        groups.push(ConsumerGroup::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
+            Ok(kazoo.consumer("plain"))
+        })?);
     }
     Ok(groups)
 }
@@ -94,7 +97,7 @@ fn start_consumer_groups(hosts: &str) -> TestResult<Vec<ConsumerGroup>> {
 impl ConsumerGroup {
     fn start(
         name: &'static str,
-        layout: Layout,
+        layout: QueueLayout,
         hosts: &str,
         program: impl Fn() -> TestResult<Command>,
     ) -> TestResult<Self> {

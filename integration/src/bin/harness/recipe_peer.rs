@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_integration::TestResult;
-use menagerie_integration::interop::frameworks::journal::{Journal, JournalEvent};
+use menagerie_integration::interop::frameworks::journal::{JournalEvent, JournalWriter};
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
-use menagerie_recipes::semaphore::Permits;
-use menagerie_recipes::{Counter, Election, Held, Lock, Queue, RwLock, Semaphore};
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
+use menagerie_recipes::semaphore::SemaphoreLimit;
+use menagerie_recipes::{Counter, Election, HeldResource, Lock, Queue, RwLock, Semaphore};
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 const PERMITS: u32 = 2;
@@ -24,15 +24,15 @@ const UPDATES_PER_REGISTRATION: i64 = 20;
 const SERVICE: &str = "contest";
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
-    recipe: Recipe,
+pub(crate) struct RecipePeerArgs {
+    recipe: PeerRecipe,
     hosts: String,
     folder: PathBuf,
     name: String,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-enum Recipe {
+enum PeerRecipe {
     Lock,
     Rw,
     Semaphore,
@@ -42,16 +42,16 @@ enum Recipe {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(Args { recipe, hosts, folder, name }: Args) -> TestResult {
+pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePeerArgs) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
-    let peer = RecipePeer { client: client.clone(), journal: Journal::open(&folder)?, folder, name };
+    let peer = RecipePeer { client: client.clone(), journal: JournalWriter::open(&folder)?, folder, name };
     match recipe {
-        Recipe::Lock => peer.lock().await?,
-        Recipe::Rw => peer.readers_and_writers().await?,
-        Recipe::Semaphore => peer.semaphore().await?,
-        Recipe::Election => peer.election().await?,
-        Recipe::Queue => peer.queue().await?,
-        Recipe::Registry => peer.registry().await?,
+        PeerRecipe::Lock => peer.lock().await?,
+        PeerRecipe::Rw => peer.readers_and_writers().await?,
+        PeerRecipe::Semaphore => peer.semaphore().await?,
+        PeerRecipe::Election => peer.election().await?,
+        PeerRecipe::Queue => peer.queue().await?,
+        PeerRecipe::Registry => peer.registry().await?,
     }
     drop(peer);
     client.close().await?;
@@ -60,7 +60,7 @@ pub(crate) async fn run(Args { recipe, hosts, folder, name }: Args) -> TestResul
 
 struct RecipePeer {
     client: Client,
-    journal: Journal,
+    journal: JournalWriter,
     folder: PathBuf,
     name: String,
 }
@@ -98,7 +98,7 @@ impl RecipePeer {
     }
 
     async fn semaphore(&self) -> TestResult {
-        let semaphore = Semaphore::at("/semaphore", Permits::Fixed(PERMITS)).on(&self.client);
+        let semaphore = Semaphore::at("/semaphore", SemaphoreLimit::Fixed(PERMITS)).on(&self.client);
         for round in 0_u32.. {
             if self.is_stopped() {
                 break;
@@ -146,8 +146,8 @@ impl RecipePeer {
     /// Repeatedly registers, updates and unregisters a service instance, while recording changes to the other peers'
     /// instances.
     async fn registry(&self) -> TestResult {
-        let registry = Registry::<String>::at("/services").on(&self.client);
-        let resolver = Resolver::<String>::at("/services", SERVICE).on(&self.client).await?;
+        let registry = ServiceRegistry::<String>::at("/services").on(&self.client);
+        let resolver = ServiceResolver::<String>::at("/services", SERVICE).on(&self.client).await?;
         let (mut seen, mut number) = (BTreeMap::new(), 0);
         while !self.is_stopped() {
             let registration = registry.register(self.next_instance(&mut number)?).await?;
@@ -174,7 +174,7 @@ impl RecipePeer {
     }
 
     /// Records how the other peers' instances differ from `seen`, then updates `seen`.
-    fn record_changes(&self, resolver: &Resolver<String>, seen: &mut BTreeMap<String, String>) -> TestResult {
+    fn record_changes(&self, resolver: &ServiceResolver<String>, seen: &mut BTreeMap<String, String>) -> TestResult {
         let mut now = BTreeMap::new();
         for instance in resolver.instances() {
             let payload = instance.payload.clone().ok_or("service instance has no payload")?;
@@ -192,22 +192,22 @@ impl RecipePeer {
     }
 
     /// Runs the critical section and records its start and end in the journal. Fails if `held` was lost meanwhile.
-    async fn critical_section(&self, detail: &str, held: &Held) -> TestResult {
-        self.write(JournalEvent::Begin, detail, held.token().number())?;
-        self.pause_or_freeze(detail).await?;
+    async fn critical_section(&self, subject: &str, held: &HeldResource) -> TestResult {
+        self.write(JournalEvent::Begin, subject, held.token().number())?;
+        self.pause_or_freeze(subject).await?;
         if let Some(loss) = held.lost().loss() {
             return Err(format!("lost {}: {loss}", held.path()).into());
         }
-        self.write(JournalEvent::End, detail, 0)
+        self.write(JournalEvent::End, subject, 0)
     }
 
-    /// Sleeps briefly to widen the race window. Never returns if the test has asked this process to freeze so that it
-    /// can be killed here.
-    async fn pause_or_freeze(&self, detail: &str) -> TestResult {
+    /// Sleeps briefly to widen the race window. If the test has created this process's `freeze-NAME` file, never
+    /// returns, so that the test can kill the process at this point.
+    async fn pause_or_freeze(&self, subject: &str) -> TestResult {
         const DELAY: Duration = Duration::from_millis(1);
         tokio::time::sleep(DELAY).await;
         if self.folder.join(format!("freeze-{}", self.name)).exists() {
-            self.write(JournalEvent::Frozen, detail, 0)?;
+            self.write(JournalEvent::Frozen, subject, 0)?;
             loop {
                 tokio::time::sleep(DELAY).await;
             }
@@ -219,7 +219,7 @@ impl RecipePeer {
         self.folder.join("stop").exists()
     }
 
-    fn write(&self, verb: JournalEvent, detail: &str, number: i64) -> TestResult {
-        Ok(self.journal.write(verb, &self.name, detail, number)?)
+    fn write(&self, event: JournalEvent, subject: &str, number: i64) -> TestResult {
+        Ok(self.journal.write(event, &self.name, subject, number)?)
     }
 }

@@ -6,26 +6,26 @@ use std::time::{Duration, Instant};
 
 use clap::builder::PossibleValuesParser;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{Binary, Profile};
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, Member};
+use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
+use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::process;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::{Bench, BenchResult, BinaryArg};
+use crate::bench::{BenchOutput, BinaryArg, LoadGeneratorProcess};
 
 const LOAD: &str = "--connections 32 --depth 16 --size 100";
 const FILL: &str = "--znodes 200000 --size 100";
 
 /// The length of each unmeasured run that lets the JVM compile its hot paths.
 const WARM_UP_SECONDS: u64 = 5;
-/// An ensemble's CPU time is sampled from this long after the load starts, when its clients have connected.
+/// Delay from the start of a load until an ensemble's CPU time is first sampled. By then the clients have connected.
 const SAMPLE_DELAY: Duration = Duration::from_secs(3);
-/// The sample is this much shorter than the load.
+/// The CPU sampling window is this much shorter than the load, so that it ends while the load still runs.
 const SAMPLE_MARGIN: Duration = Duration::from_millis(2_500);
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct SideBySideArgs {
     /// The number of servers on each side
     #[arg(long, default_value = "1", value_parser = PossibleValuesParser::new(["1", "3"]))]
     members: String,
@@ -41,28 +41,28 @@ pub(crate) struct Args {
 
 /// A target for the ratio of Menagerie's result to ZooKeeper's.
 #[derive(Clone, Copy)]
-enum Target {
+enum RatioTarget {
     None,
     AtLeast(f64),
     AtMost(f64),
 }
 
 /// A metric's name, its values for Menagerie and ZooKeeper, and its target.
-type Row = (&'static str, [f64; 2], Target);
+type RatioRow = (&'static str, [f64; 2], RatioTarget);
 
-pub(crate) fn run(args: &Args) -> TestResult {
-    let Some(zookeeper) = Software::zookeeper_for_benchmarks()? else { return Ok(()) };
-    let binary = args.binary.or_build(Profile::Release)?;
-    let sides = [Software::Menagerie(binary.clone()), zookeeper];
+pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
+    let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
+    let binary = args.binary.or_build(CargoProfile::Release)?;
+    let sides = [ServerSoftware::Menagerie(binary.clone()), zookeeper];
     let rows = if args.members == "1" { standalone(args, &binary, &sides) } else { ensembles(args, &binary, &sides) }?;
     println!("\n{:<22} {:>12} {:>12} {:>8}  target", "median", "menagerie", "zookeeper", "ratio");
     let mut missed = Vec::new();
     for (name, [menagerie, zookeeper], target) in rows {
         let ratio = menagerie / zookeeper;
         let (target, met) = match target {
-            Target::None => (String::new(), true),
-            Target::AtLeast(min) => (format!(">= {min}"), ratio >= min),
-            Target::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
+            RatioTarget::None => (String::new(), true),
+            RatioTarget::AtLeast(min) => (format!(">= {min}"), ratio >= min),
+            RatioTarget::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
         };
         println!("{name:<22} {menagerie:>12.0} {zookeeper:>12.0} {ratio:>8.2}  {target}");
         missed.extend((!met).then_some(name));
@@ -70,14 +70,18 @@ pub(crate) fn run(args: &Args) -> TestResult {
     if missed.is_empty() { Ok(()) } else { Err(format!("targets missed: {missed:?}").into()) }
 }
 
-fn standalone(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult<Vec<Row>> {
-    let start = |side: usize| Server::start_with(sides[side].clone(), &[("tickTime", "2000")]);
-    let bench = |server: &Server, workload: &str| -> TestResult<BenchResult> {
+fn standalone(
+    args: &SideBySideArgs,
+    binary: &MenagerieBinary,
+    sides: &[ServerSoftware; 2],
+) -> TestResult<Vec<RatioRow>> {
+    let start = |side: usize| ServerProcess::start_with(sides[side].clone(), &[("tickTime", "2000")]);
+    let bench = |server: &ServerProcess, workload: &str| -> TestResult<BenchOutput> {
         let pid = server.pid().ok_or("the server is not running")?.to_string();
-        Bench::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
+        LoadGeneratorProcess::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
     };
     let servers = [start(0)?, start(1)?];
-    let targets = [Target::None, Target::AtLeast(4.0), Target::None, Target::AtLeast(2.0)];
+    let targets = [RatioTarget::None, RatioTarget::AtLeast(4.0), RatioTarget::None, RatioTarget::AtLeast(2.0)];
     let mut rows = throughput(args, sides, targets, |side, op, seconds| {
         let result = bench(&servers[side], &format!("{op} --seconds {seconds} {LOAD}"))?;
         Ok([result.number("/ops_per_second")?, result.number("/server/ops_per_cpu_second")?])
@@ -86,23 +90,32 @@ fn standalone(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult
     // Memory is measured on fresh servers, so that the earlier load does not count.
     let (menagerie, zookeeper) = (bench(&start(0)?, FILL)?, bench(&start(1)?, FILL)?);
     let mib = |pointer| TestResult::Ok([menagerie.number(pointer)? / 1024.0, zookeeper.number(pointer)? / 1024.0]);
-    rows.push(("idle MiB", mib("/server/rss_before_kib")?, Target::None));
-    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, Target::AtMost(1.0 / 3.0)));
+    rows.push(("idle MiB", mib("/server/rss_before_kib")?, RatioTarget::None));
+    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, RatioTarget::AtMost(1.0 / 3.0)));
     Ok(rows)
 }
 
-fn ensembles(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult<Vec<Row>> {
-    let start = |side: usize| EnsembleBuilder::three(&sides[side])?.default_ticks().start();
-    let cpu = |ensemble: &Ensemble| -> std::io::Result<Duration> {
-        ensemble.members().iter().filter_map(Member::pid).map(process::cpu_time).sum()
+fn ensembles(
+    args: &SideBySideArgs,
+    binary: &MenagerieBinary,
+    sides: &[ServerSoftware; 2],
+) -> TestResult<Vec<RatioRow>> {
+    let start = |side: usize| ProcessEnsembleBuilder::three(&sides[side])?.default_ticks().start();
+    let cpu = |ensemble: &ProcessEnsemble| -> std::io::Result<Duration> {
+        ensemble.members().iter().filter_map(MemberProcess::pid).map(process::cpu_time).sum()
     };
     let mut ensembles = [start(0)?, start(1)?];
-    let targets = [Target::None, Target::AtLeast(4.0), Target::AtLeast(2.5), Target::None];
+    let targets = [RatioTarget::None, RatioTarget::AtLeast(4.0), RatioTarget::AtLeast(2.5), RatioTarget::None];
     let rows = throughput(args, sides, targets, |side, op, seconds| {
         let ensemble = &ensembles[side];
         let sample = Duration::from_secs(seconds).checked_sub(SAMPLE_MARGIN).ok_or("--seconds must be at least 3")?;
         // `menagerie bench` can measure only one process, so the CPU time of all three is sampled here.
-        let bench = Bench::start(binary, &ensemble.connect_string(), &format!("{op} --seconds {seconds} {LOAD}"), &[])?;
+        let bench = LoadGeneratorProcess::start(
+            binary,
+            &ensemble.connect_string(),
+            &format!("{op} --seconds {seconds} {LOAD}"),
+            &[],
+        )?;
         thread::sleep(SAMPLE_DELAY);
         let (before, began) = (cpu(ensemble)?, Instant::now());
         thread::sleep(sample);
@@ -120,11 +133,11 @@ fn ensembles(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult<
 /// Runs the rounds and returns the medians. `measure(side, op, seconds)` returns operations per second and per
 /// CPU-second.
 fn throughput(
-    args: &Args,
-    sides: &[Software; 2],
-    targets: [Target; 4],
+    args: &SideBySideArgs,
+    sides: &[ServerSoftware; 2],
+    targets: [RatioTarget; 4],
     measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,
-) -> TestResult<Vec<Row>> {
+) -> TestResult<Vec<RatioRow>> {
     let both = |side, seconds| TestResult::Ok([measure(side, "get", seconds)?, measure(side, "set", seconds)?]);
     both(0, WARM_UP_SECONDS)?;
     both(1, WARM_UP_SECONDS)?;

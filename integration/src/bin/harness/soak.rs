@@ -8,14 +8,14 @@ use menagerie_integration::faults::soak::cluster::MEMBERS;
 use menagerie_integration::faults::soak::plant::PlantedViolation;
 use menagerie_integration::faults::soak::report::REPORT_FILE;
 use menagerie_integration::faults::soak::run::{self, SoakOptions};
-use menagerie_integration::harness::binary::Profile;
-use menagerie_integration::harness::ensemble::network::Network;
+use menagerie_integration::harness::binary::CargoProfile;
+use menagerie_integration::harness::ensemble::network::NamespaceNetwork;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::BinaryArg;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct SoakArgs {
     /// How long the load lasts. Two minutes are enough to inject each fault once
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=240))]
     minutes: u64,
@@ -30,18 +30,18 @@ pub(crate) struct Args {
     /// Plant a violation in the recorded history, to verify that the checker finds it
     #[arg(long, value_name = "KIND")]
     plant: Option<PlantedViolation>,
-    /// Set by `Network::rerun_inside`.
+    /// Set by `NamespaceNetwork::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,
 }
 
-pub(crate) fn run(Args { minutes, seed, binary, out, plant, inside }: Args) -> TestResult {
-    let binary = binary.or_build(Profile::Dev)?;
+pub(crate) fn run(SoakArgs { minutes, seed, binary, out, plant, inside }: SoakArgs) -> TestResult {
+    let binary = binary.or_build(CargoProfile::Dev)?;
     // Ctrl-C stops the members, which fails the run. This process must survive it to remove the disks and namespaces.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
     if inside.is_none()
-        && let Some(network) = Network::create(MEMBERS)?
+        && let Some(network) = NamespaceNetwork::create(MEMBERS)?
     {
         return Ok(network.rerun_inside()?);
     }

@@ -2,13 +2,13 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::stress::{self, StressScenario, StressTarget, idle_sessions};
-use menagerie_integration::harness::binary::Profile;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::binary::CargoProfile;
+use menagerie_integration::harness::software::ServerSoftware;
 
 use crate::bench::BinaryArg;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct StressArgs {
     #[command(subcommand)]
     scenario: StressScenario,
     /// Test Apache ZooKeeper instead of Menagerie
@@ -19,11 +19,11 @@ pub(crate) struct Args {
 }
 
 #[tokio::main]
-pub(crate) async fn run(args: &Args) -> TestResult {
+pub(crate) async fn run(args: &StressArgs) -> TestResult {
     let software = if args.zookeeper {
-        Software::zookeeper_for_benchmarks()?
+        ServerSoftware::zookeeper_for_benchmarks()?
     } else {
-        Some(Software::Menagerie(args.binary.or_build(Profile::Release)?.with_jemalloc()))
+        Some(ServerSoftware::Menagerie(args.binary.or_build(CargoProfile::Release)?.with_jemalloc()))
     };
     let Some(software) = software else { return Ok(()) };
     let name = software.name();
@@ -33,6 +33,6 @@ pub(crate) async fn run(args: &Args) -> TestResult {
 }
 
 #[tokio::main]
-pub(crate) async fn hold_sessions(args: idle_sessions::HoldArgs) -> TestResult {
+pub(crate) async fn hold_sessions(args: idle_sessions::HoldSessionsArgs) -> TestResult {
     idle_sessions::hold(args).await
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::Client;
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::contenders::SESSION_TIMEOUT;
-use menagerie_integration::harness::binary::{Profile, binary};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::binary::{CargoProfile, binary};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_recipes::Lock;
 use tokio::task::JoinSet;
 
@@ -20,7 +20,7 @@ const TASKS: [usize; 2] = [1, 32];
 
 /// The operation that is measured.
 #[derive(Debug, Clone, Copy)]
-enum Operation {
+enum TimedOperation {
     /// An `exists` call, which does not touch the disk.
     Exists,
     /// Acquiring and releasing an uncontended lock.
@@ -28,20 +28,22 @@ enum Operation {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct ThreadCostArgs {
     /// The total running time
     #[arg(long, default_value_t = 40)]
     seconds: u64,
 }
 
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn run(args: &Args) -> TestResult {
-    let server = Server::start_with(Software::Menagerie(binary(Profile::Release)?), &[("tickTime", "10000")])?;
+pub(crate) async fn run(args: &ThreadCostArgs) -> TestResult {
+    let server =
+        ServerProcess::start_with(ServerSoftware::Menagerie(binary(CargoProfile::Release)?), &[("tickTime", "10000")])?;
     let builder = Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT);
     let sessions =
         [("shared", builder.clone().connect().await?), ("dedicated", builder.dedicated_thread().connect().await?)];
-    let kinds =
-        [Operation::Exists, Operation::Lock].into_iter().flat_map(|operation| TASKS.map(|tasks| (operation, tasks)));
+    let kinds = [TimedOperation::Exists, TimedOperation::Lock]
+        .into_iter()
+        .flat_map(|operation| TASKS.map(|tasks| (operation, tasks)));
     // The first round of each session is a warm-up and is not measured.
     let rounds = (args.seconds / (2 * 2 * TASKS.len() as u64)).max(2);
     println!("{:<8} {:>5}  {:<14} {:>9} {:>9} {:>9}", "", "tasks", "thread", "ops/s", "median µs", "p99 µs");
@@ -63,7 +65,7 @@ pub(crate) async fn run(args: &Args) -> TestResult {
     Ok(())
 }
 
-impl Operation {
+impl TimedOperation {
     /// Repeats the operation in `tasks` concurrent tasks for one round, and returns the latency of each call.
     async fn repeat(self, client: &Client, tasks: usize) -> TestResult<Vec<Duration>> {
         let end = Instant::now() + ROUND_DURATION;
@@ -89,10 +91,10 @@ impl Operation {
 
     async fn once(self, client: &Client, path: &str) -> TestResult {
         match self {
-            Operation::Exists => {
+            TimedOperation::Exists => {
                 client.exists("/").await?;
             }
-            Operation::Lock => Lock::acquire(path).on(client).await?.release().await?,
+            TimedOperation::Lock => Lock::acquire(path).on(client).await?.release().await?,
         }
         Ok(())
     }

@@ -5,13 +5,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{Binary, Profile};
-use menagerie_integration::harness::certificates::KeyType;
+use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
+use menagerie_integration::harness::certificates::KeyAlgorithm;
 use menagerie_integration::harness::process;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 
-use crate::bench::{Bench, BinaryArg};
+use crate::bench::{BinaryArg, LoadGeneratorProcess};
 
 /// Targets: the minimum ratios of Menagerie's rates to ZooKeeper's, and the maximum memory per idle session.
 const MIN_GETS_RATIO: f64 = 8.0;
@@ -29,12 +29,12 @@ const LONG_SESSIONS: (&str, &str) = ("maxSessionTimeout", "60000");
 const CONCURRENT_HANDSHAKES: usize = 4;
 
 #[derive(clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct TlsCostArgs {
     #[command(flatten)]
     binary: BinaryArg,
     /// The key type of the CA, the server and the clients
     #[arg(long, value_enum, default_value = "p256")]
-    keys: KeyType,
+    keys: KeyAlgorithm,
     /// How long each load is measured
     #[arg(long, default_value_t = 6)]
     seconds: u64,
@@ -43,11 +43,11 @@ pub(crate) struct Args {
     warmup: u64,
 }
 
-pub(crate) fn run(args: &Args) -> TestResult {
-    let binary = args.binary.or_build(Profile::Release)?;
+pub(crate) fn run(args: &TlsCostArgs) -> TestResult {
+    let binary = args.binary.or_build(CargoProfile::Release)?;
     let (menagerie, zookeeper) = (
-        Software::Menagerie(binary.clone()),
-        Software::zookeeper_for_benchmarks()?.ok_or("ZooKeeper is not installed")?,
+        ServerSoftware::Menagerie(binary.clone()),
+        ServerSoftware::zookeeper_for_benchmarks()?.ok_or("ZooKeeper is not installed")?,
     );
     let mut all_met = true;
     // Use a fresh server for each measurement, so that it cannot reuse freed memory.
@@ -74,9 +74,9 @@ pub(crate) fn run(args: &Args) -> TestResult {
     if all_met { Ok(()) } else { Err("a target was missed".into()) }
 }
 
-impl Args {
+impl TlsCostArgs {
     /// Returns the reads and the handshakes per CPU-second of a server that runs `software`.
-    fn measure(&self, generator: &Binary, software: Software, warmup: u64) -> TestResult<(f64, f64)> {
+    fn measure(&self, generator: &MenagerieBinary, software: ServerSoftware, warmup: u64) -> TestResult<(f64, f64)> {
         let tls_server = TlsServer::start_with_key_type(software, &TLS12_SETTINGS, self.keys)?;
         let load = format!("get --connections 32 --depth 16 --warmup {warmup} --seconds {}", self.seconds);
         let gets = bench(generator, &tls_server, &load, "ops_per_cpu_second")?;
@@ -86,11 +86,11 @@ impl Args {
 }
 
 /// Runs `menagerie bench` and returns one of the server metrics from its output.
-fn bench(generator: &Binary, tls_server: &TlsServer, load: &str, metric: &str) -> TestResult<f64> {
+fn bench(generator: &MenagerieBinary, tls_server: &TlsServer, load: &str, metric: &str) -> TestResult<f64> {
     let pid = tls_server.server.pid().ok_or("the server is not running")?.to_string();
     let properties = tls_server.authority.java_properties(Some("bench"))?.display().to_string();
     let extra = ["--server-pid", &pid, "--client-configuration", &properties];
-    Bench::start(generator, &tls_server.address().to_string(), load, &extra)?
+    LoadGeneratorProcess::start(generator, &tls_server.address().to_string(), load, &extra)?
         .finish()?
         .number(&format!("/server/{metric}"))
 }

@@ -1,12 +1,12 @@
-//! Generates requests for every opcode, and corrupts them by changing, removing or inserting bytes. The output depends
+//! Generates requests for most opcodes, and corrupts them by changing, removing or inserting bytes. The output depends
 //! only on the seed.
 
 use bytes::Bytes;
 use fastrand::Rng;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp,
-    MultiRequest, PathOnly, PathRequest, PathVersion, ReconfigRequest, RequestHeader, SaslToken, SetAclRequest,
-    SetDataRequest, SetWatches, SetWatches2, WatchesRequest,
+    MultiRequest, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, RequestHeader, SaslToken,
+    SetAclRequest, SetDataRequest, SetWatches, SetWatches2, WatchesRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid, frame};
 
@@ -40,7 +40,7 @@ pub fn valid(rng: &mut Rng) -> Bytes {
     let version = if rng.bool() { -1 } else { rng.i32(..5) };
     let watch = rng.bool();
     let read = || PathRequest { path: path.clone(), watch };
-    let only = || PathOnly { path: path.clone() };
+    let only = || PathRecord { path: path.clone() };
     let watches = |rng: &mut Rng| WatchesRequest { path: path.clone(), kind: rng.i32(0..6) };
     match rng.u8(..26) {
         0 | 1 => request_frame(xid, OpCode::Create, &create(rng, &path)),
@@ -50,7 +50,7 @@ pub fn valid(rng: &mut Rng) -> Bytes {
             let CreateRequest { path, data, acl, .. } = create(rng, &path);
             request_frame(xid, OpCode::CreateTtl, &CreateTtlRequest { path, data, acl, flags: 5, ttl_ms: 1000 })
         }
-        5 => request_frame(xid, OpCode::Delete, &PathVersion { path, version }),
+        5 => request_frame(xid, OpCode::Delete, &PathVersionRequest { path, version }),
         6 => request_frame(xid, OpCode::Exists, &read()),
         7 | 8 => request_frame(xid, OpCode::GetData, &read()),
         9 | 10 => request_frame(xid, OpCode::SetData, &set(rng, &path, version)),
@@ -81,8 +81,8 @@ pub fn valid(rng: &mut Rng) -> Bytes {
     }
 }
 
-/// Returns `request` with one to three corruptions: a flipped bit, a truncation, inserted bytes or a wrong length
-/// field.
+/// Returns `request` after one to three random edits. An edit flips a bit, truncates, inserts bytes, writes a wrong
+/// length field, or makes the frame's length prefix match the edited content.
 pub fn mutated(rng: &mut Rng, request: &[u8]) -> Vec<u8> {
     let mut bytes = request.to_vec();
     for _ in 0..rng.usize(1..4) {
@@ -158,9 +158,9 @@ fn multi(rng: &mut Rng, path: &str, version: i32) -> Bytes {
         ops.push(match (read, rng.u8(..4)) {
             (true, 0 | 1) => MultiOp::GetData(PathRequest { path, watch: false }),
             (true, _) => MultiOp::GetChildren(PathRequest { path, watch: false }),
-            (false, 0) => MultiOp::Check(PathVersion { path, version }),
+            (false, 0) => MultiOp::Check(PathVersionRequest { path, version }),
             (false, 1) => MultiOp::Create(OpCode::Create, create(rng, &path)),
-            (false, 2) => MultiOp::Delete(PathVersion { path, version }),
+            (false, 2) => MultiOp::Delete(PathVersionRequest { path, version }),
             (false, _) => MultiOp::SetData(set(rng, &path, version)),
         });
     }

@@ -25,24 +25,24 @@ const HELD_CONNECTIONS: usize = 120;
 /// Length of a TLS record header, in bytes.
 const RECORD_HEADER_LEN: usize = 5;
 
-/// The address of a Menagerie server, and client configurations with certificates that it accepts.
-pub(super) struct TlsTarget {
+/// The TLS server under attack: its address, and client configurations with certificates that it accepts.
+pub(super) struct TlsAttackTarget {
     address: SocketAddr,
     tls12: Arc<ClientConfig>,
     tls13: Arc<ClientConfig>,
 }
 
 struct HostileTlsPeer<'a> {
-    target: &'a TlsTarget,
+    target: &'a TlsAttackTarget,
     from: SocketAddr,
     rng: fastrand::Rng,
     sent: u64,
     opened: u64,
 }
 
-impl TlsTarget {
+impl TlsAttackTarget {
     pub(super) fn new(server: &TlsServer) -> TestResult<Self> {
-        Ok(TlsTarget {
+        Ok(TlsAttackTarget {
             address: server.address(),
             tls12: server.rustls_config(&TLS12)?,
             tls13: server.rustls_config(&TLS13)?,

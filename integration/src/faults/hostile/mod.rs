@@ -13,9 +13,9 @@ use std::{fmt, thread};
 use menagerie_core::client::Client;
 
 use crate::TestResult;
-use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, SessionMode};
-use crate::harness::server::Server;
-use crate::harness::software::Software;
+use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, SessionReuse};
+use crate::harness::server::ServerProcess;
+use crate::harness::software::ServerSoftware;
 use crate::harness::tls_server::TlsServer;
 use crate::harness::{four_letter, process};
 use peer::HostilePeer;
@@ -27,8 +27,8 @@ const CLIENTS: usize = 2;
 const PEERS: u64 = 4;
 /// Number of memory samples per run.
 const MEMORY_SAMPLES: u32 = 40;
-/// Allowed memory growth from the second quarter of a run to the last, on top of 10 %. Allocators retain some freed
-/// memory.
+/// Allowed growth of the server's memory from the second quarter of a run to the last, in addition to 10 % of the
+/// earlier value. Allocators retain some freed memory.
 const MAX_GROWTH_KIB: u64 = 16 << 10;
 /// Minimum run length for the memory growth check. In shorter runs, growth cannot be distinguished from warm-up.
 const MIN_GROWTH_CHECK_DURATION: Duration = Duration::from_mins(1);
@@ -37,7 +37,7 @@ const MAX_RSS_KIB: u64 = 512 << 10;
 
 /// The parameters of a hostile-input test.
 #[derive(Clone, Copy, Debug)]
-pub struct HostileTest {
+pub struct HostileInputTest {
     /// How long the hostile peers run.
     pub duration: Duration,
     /// Determines the bytes that the peers send, but not their timing.
@@ -46,7 +46,7 @@ pub struct HostileTest {
 
 /// The results of a hostile-input test.
 #[derive(Debug)]
-pub struct HostileReport {
+pub struct HostileInputReport {
     /// Number of sends by hostile peers: frames, partial frames and random bytes.
     pub sent: u64,
     /// Number of connections that hostile peers opened.
@@ -62,10 +62,10 @@ pub struct HostileReport {
     pub duration: Duration,
 }
 
-impl HostileTest {
+impl HostileInputTest {
     /// Starts a server and sends it malformed frames. The error describes how the server misbehaved.
-    pub fn run(self, software: Software) -> TestResult<HostileReport> {
-        let mut server = Server::start_with(software, &SETTINGS)?;
+    pub fn run(self, software: ServerSoftware) -> TestResult<HostileInputReport> {
+        let mut server = ServerProcess::start_with(software, &SETTINGS)?;
         let clients = (0..CLIENTS)
             .map(|number| HealthyClient::start(server.connect_string(), &format!("healthy-{number}")))
             .collect();
@@ -81,12 +81,12 @@ impl HostileTest {
 
     /// Starts a server and attacks its TLS port with half-open, slow, oversized, corrupt and renegotiated handshakes.
     /// One healthy client keeps its session; the other performs a new handshake for each write.
-    pub fn run_handshakes(self, software: Software) -> TestResult<HostileReport> {
+    pub fn run_handshakes(self, software: ServerSoftware) -> TestResult<HostileInputReport> {
         let mut tls_server = TlsServer::start(software, &SETTINGS)?;
         let builder = Client::builder().hosts(tls_server.hosts()).tls(tls_server.client_config("healthy")?);
-        let clients = [("steady", SessionMode::Single), ("newcomer", SessionMode::PerWrite)];
+        let clients = [("steady", SessionReuse::Single), ("newcomer", SessionReuse::PerWrite)];
         let clients = clients.map(|(name, sessions)| HealthyClient::start_with(builder.clone(), name, sessions)).into();
-        let target = handshakes::TlsTarget::new(&tls_server)?;
+        let target = handshakes::TlsAttackTarget::new(&tls_server)?;
         self.run_peers(&mut tls_server.server, clients, |number, stop| {
             target.misbehave(number as u8, self.seed_of(number), stop)
         })
@@ -100,10 +100,10 @@ impl HostileTest {
     /// its flag is set, and return its numbers of sends and of connections.
     fn run_peers(
         self,
-        server: &mut Server,
+        server: &mut ServerProcess,
         clients: Vec<HealthyClient>,
         peer: impl Fn(u64, &AtomicBool) -> TestResult<(u64, u64)> + Sync,
-    ) -> TestResult<HostileReport> {
+    ) -> TestResult<HostileInputReport> {
         let (began, stop, peer) = (Instant::now(), &AtomicBool::new(false), &peer);
         let (mut sent, mut opened) = (0, 0);
         let samples = thread::scope(|scope| {
@@ -116,29 +116,29 @@ impl HostileTest {
             }
             samples
         });
-        let records = clients.into_iter().map(HealthyClient::stop).collect::<TestResult<Vec<HealthyClientReport>>>()?;
+        let reports = clients.into_iter().map(HealthyClient::stop).collect::<TestResult<Vec<HealthyClientReport>>>()?;
         let memory_kib = samples?;
         let log = server.log();
         if let Some(line) = log.lines().find(|line| line.contains("panicked")) {
             return Err(format!("a server task panicked: {line}").into());
         }
         check_memory_growth(&memory_kib, self.duration)?;
-        check_writes(server, &records)?;
+        check_writes(server, &reports)?;
         server.kill()?;
         server.start_again()?;
-        check_writes(server, &records)?;
-        Ok(HostileReport {
+        check_writes(server, &reports)?;
+        Ok(HostileInputReport {
             sent,
             opened,
             memory_kib,
-            writes: records.iter().map(|record| record.writes).sum(),
-            slowest: records.iter().map(|record| record.slowest).max().unwrap_or_default(),
+            writes: reports.iter().map(|report| report.writes).sum(),
+            slowest: reports.iter().map(|report| report.slowest).max().unwrap_or_default(),
             duration: began.elapsed(),
         })
     }
 }
 
-impl fmt::Display for HostileReport {
+impl fmt::Display for HostileInputReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let memory: Vec<String> = self.memory_kib.iter().map(|kib| format!("{}", kib / 1024)).collect();
         writeln!(f, "{} hostile sends on {} connections in {:.0?}", self.sent, self.opened, self.duration)?;
@@ -148,7 +148,7 @@ impl fmt::Display for HostileReport {
 }
 
 /// Samples the server's memory until `duration` has passed, the memory limit is exceeded, or a healthy client fails.
-fn sample_memory(server: &Server, clients: &[HealthyClient], duration: Duration) -> TestResult<Vec<u64>> {
+fn sample_memory(server: &ServerProcess, clients: &[HealthyClient], duration: Duration) -> TestResult<Vec<u64>> {
     let pid = server.pid().ok_or("the server is not running")?;
     let mut memory_kib = Vec::new();
     for _ in 0..MEMORY_SAMPLES {
@@ -181,10 +181,10 @@ fn check_memory_growth(memory_kib: &[u64], duration: Duration) -> TestResult {
     Ok(())
 }
 
-fn check_writes(server: &Server, records: &[HealthyClientReport]) -> TestResult {
+fn check_writes(server: &ServerProcess, reports: &[HealthyClientReport]) -> TestResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    for record in records {
-        runtime.block_on(record.check(&server.connect_string()))?;
+    for report in reports {
+        runtime.block_on(report.check(&server.connect_string()))?;
     }
     Ok(())
 }

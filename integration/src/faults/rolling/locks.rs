@@ -16,7 +16,7 @@ const CONTENDERS: usize = 3;
 
 /// State shared by the lock clients.
 #[derive(Debug, Default)]
-struct SharedState {
+struct LockWorkloadState {
     stop: AtomicBool,
     holders: AtomicUsize,
     acquisitions: AtomicUsize,
@@ -26,14 +26,14 @@ struct SharedState {
 /// The running lock clients.
 #[derive(Debug)]
 pub struct LockWorkload {
-    state: Arc<SharedState>,
+    state: Arc<LockWorkloadState>,
     tasks: JoinSet<()>,
 }
 
 impl LockWorkload {
     /// Connects the clients and starts their tasks.
     pub async fn start(hosts: &str) -> TestResult<Self> {
-        let state = Arc::new(SharedState::default());
+        let state = Arc::new(LockWorkloadState::default());
         let mut tasks = JoinSet::new();
         for number in 0..CONTENDERS {
             let client = connect(hosts).await?;
@@ -87,7 +87,7 @@ impl LockWorkload {
     }
 }
 
-impl SharedState {
+impl LockWorkloadState {
     fn report_violation(&self, message: String) {
         self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(message);
     }
@@ -97,7 +97,7 @@ async fn connect(hosts: &str) -> TestResult<Client> {
     Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
 }
 
-async fn contend(client: &Client, state: &SharedState) -> TestResult {
+async fn contend(client: &Client, state: &LockWorkloadState) -> TestResult {
     let session = client.session_id();
     while !state.stop.load(Ordering::Relaxed) {
         let guard = Lock::acquire("/lock").on(client).loss_policy(LossPolicy::Expired).await?;

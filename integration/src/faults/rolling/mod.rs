@@ -14,18 +14,18 @@ use tokio::task::block_in_place;
 use crate::TestResult;
 use crate::harness::downtime::DowntimeMeter;
 use crate::harness::ensemble::client::write_past_digest;
-use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
-use crate::harness::software::Software;
-use crate::harness::writer::{Writers, expect_no_violations};
+use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use crate::harness::software::ServerSoftware;
+use crate::harness::writer::{WriterGroup, expect_no_violations};
 
 const WRITERS: usize = 3;
 
 /// An ensemble under load whose members can be replaced one at a time.
 #[derive(Debug)]
 pub struct RollingMigration {
-    /// The members.
-    pub ensemble: Ensemble,
-    writers: Writers,
+    /// The ensemble under test.
+    pub ensemble: ProcessEnsemble,
+    writers: WriterGroup,
     meters: [Arc<DowntimeMeter>; WRITERS],
     lock_workload: LockWorkload,
     reader: Client,
@@ -33,7 +33,7 @@ pub struct RollingMigration {
 
 /// The replacement of one member, as measured by the clients.
 #[derive(Clone, Debug)]
-pub struct MigrationStep {
+pub struct MemberReplacement {
     /// The id of the replaced member.
     pub id: i64,
     /// The member's mode before the replacement, such as `leader`.
@@ -44,7 +44,7 @@ pub struct MigrationStep {
     pub longest_pause: Duration,
     /// Time from stopping the member until it served again.
     pub downtime: Duration,
-    /// Number of writes acknowledged during this step. Each was applied exactly once.
+    /// Number of creates acknowledged during the replacement. Each was applied exactly once.
     pub acknowledged: usize,
     /// Number of lock acquisitions since the start of the test.
     pub locks: usize,
@@ -52,14 +52,14 @@ pub struct MigrationStep {
 
 impl RollingMigration {
     /// Starts three members that run `software`, and the clients.
-    pub async fn start(software: &Software) -> TestResult<Self> {
-        Self::with_ensemble(block_in_place(|| EnsembleBuilder::three(software)?.start())?).await
+    pub async fn start(software: &ServerSoftware) -> TestResult<Self> {
+        Self::with_ensemble(block_in_place(|| ProcessEnsembleBuilder::three(software)?.start())?).await
     }
 
     /// Starts the clients against an ensemble that is already serving.
-    pub async fn with_ensemble(ensemble: Ensemble) -> TestResult<Self> {
+    pub async fn with_ensemble(ensemble: ProcessEnsemble) -> TestResult<Self> {
         let hosts = ensemble.connect_string();
-        let mut writers = Writers::connect(&hosts, WRITERS).await?;
+        let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
         let meters: [Arc<DowntimeMeter>; WRITERS] = Default::default();
         writers.idle.iter_mut().zip(&meters).for_each(|(writer, meter)| writer.report_to(meter));
         let lock_workload = LockWorkload::start(&hosts).await?;
@@ -67,11 +67,11 @@ impl RollingMigration {
         Ok(RollingMigration { ensemble, writers, meters, lock_workload, reader })
     }
 
-    /// Switches every member to `software`, one at a time.
+    /// Switches the members that run other software to `software`, one at a time and the leader last.
     ///
     /// # Errors
     /// Fails if an acknowledged write, a session or a lock is lost, or if a member does not rejoin.
-    pub async fn migrate_to(&mut self, software: &Software) -> TestResult<Vec<MigrationStep>> {
+    pub async fn migrate_to(&mut self, software: &ServerSoftware) -> TestResult<Vec<MemberReplacement>> {
         let mut steps = Vec::new();
         for id in self.ensemble.ids_with_leader_last()? {
             if self.ensemble.member(id).software().name() != software.name() {
@@ -97,7 +97,7 @@ impl RollingMigration {
     }
 
     /// Restarts server `id` as `software` while the writers run, then checks the writes and the locks.
-    async fn replace(&mut self, id: i64, software: &Software) -> TestResult<MigrationStep> {
+    async fn replace(&mut self, id: i64, software: &ServerSoftware) -> TestResult<MemberReplacement> {
         for meter in &self.meters {
             meter.reset_pause();
         }
@@ -107,7 +107,7 @@ impl RollingMigration {
         let (previous_mode, downtime) = restarted?;
         self.check().await?;
         let longest_pause = self.meters.iter().map(|meter| meter.longest_pause()).max().unwrap_or_default();
-        Ok(MigrationStep {
+        Ok(MemberReplacement {
             id,
             previous_mode,
             software: software.name(),
@@ -118,8 +118,9 @@ impl RollingMigration {
         })
     }
 
-    /// Returns the server's previous mode and its downtime. Every writer must make progress before and afterwards.
-    fn restart(&mut self, id: i64, software: &Software) -> io::Result<(String, Duration)> {
+    /// Restarts member `id` as `software`, and returns its previous mode and its downtime. Waits for every writer to
+    /// make progress before and after the restart.
+    fn restart(&mut self, id: i64, software: &ServerSoftware) -> io::Result<(String, Duration)> {
         self.wait_for_writes()?;
         let previous_mode = self.ensemble.wait_until_serving(id)?.mode;
         let started = Instant::now();
@@ -161,9 +162,9 @@ impl RollingMigration {
     }
 }
 
-impl std::fmt::Display for MigrationStep {
+impl std::fmt::Display for MemberReplacement {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let MigrationStep { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } = self;
+        let MemberReplacement { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } = self;
         write!(
             f,
             "member {id}, was {previous_mode:<8}, now {software:<9}: longest pause {:>6.1} ms; \

@@ -5,7 +5,7 @@ use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use super::fault::{FaultRecord, SoakFault};
-use super::timeline::{Latencies, Timeline, format_minutes};
+use super::timeline::{LatencyTimeline, SortedLatencies, format_minutes};
 
 const ROW_SECONDS: usize = 300;
 /// Layout, in view box units. Vertical positions are relative to the top of their row.
@@ -32,19 +32,19 @@ path{fill:none;stroke-linejoin:round;stroke-linecap:round}
 /// The chart of a soak test. Its `Display` output is an SVG document.
 #[derive(Debug)]
 pub struct SoakChart<'a> {
-    seconds: Vec<Latencies>,
-    incidents: &'a [FaultRecord],
+    seconds: Vec<SortedLatencies>,
+    fault_records: &'a [FaultRecord],
     /// The maximum of the throughput axis, in replies per second.
     top_rate: usize,
 }
 
 impl<'a> SoakChart<'a> {
     /// Creates the chart of a run of the given `length`, with one point per second.
-    pub fn new(timeline: &Timeline, incidents: &'a [FaultRecord], length: Duration) -> Self {
+    pub fn new(timeline: &LatencyTimeline, fault_records: &'a [FaultRecord], length: Duration) -> Self {
         let second = |at| timeline.latencies(&(Duration::from_secs(at)..Duration::from_secs(at + 1)));
         let seconds: Vec<_> = (0..length.as_secs()).map(second).collect();
-        let top_rate = seconds.iter().map(Latencies::count).fold(1, usize::max).next_multiple_of(20);
-        SoakChart { seconds, incidents, top_rate }
+        let top_rate = seconds.iter().map(SortedLatencies::count).fold(1, usize::max).next_multiple_of(20);
+        SoakChart { seconds, fault_records, top_rate }
     }
 
     /// Returns the x coordinate of a time given in seconds from the start of its row.
@@ -70,12 +70,12 @@ impl<'a> SoakChart<'a> {
     }
 
     fn faults(&self, f: &mut Formatter<'_>, first: usize) -> fmt::Result {
-        for incident in self.incidents {
-            let [from, to] = [incident.began, incident.ended].map(|at| self.x(at.as_secs_f64() - first as f64));
+        for record in self.fault_records {
+            let [from, to] = [record.began, record.ended].map(|at| self.x(at.as_secs_f64() - first as f64));
             if from < to {
-                let class = if incident.member == incident.leaders.0 { "leader" } else { "follower" };
+                let class = if record.member == record.leaders.0 { "leader" } else { "follower" };
                 band(f, class, (from, TOP), (to - from, LATENCY_BOTTOM - TOP))?;
-                text(f, (from.midpoint(to), TOP - 5.0), "middle", letter(incident.fault))?;
+                text(f, (from.midpoint(to), TOP - 5.0), "middle", letter(record.fault))?;
             }
         }
         Ok(())

@@ -9,10 +9,10 @@ use std::{fs, io};
 use super::wall_clock::FakeWallClock;
 use crate::TestResult;
 use crate::faults::stress::disk::FreezableDisk;
-use crate::harness::binary::Binary;
+use crate::harness::binary::MenagerieBinary;
 use crate::harness::ensemble::logs::CommittedTxns;
-use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
-use crate::harness::software::Software;
+use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use crate::harness::software::ServerSoftware;
 
 /// Number of members.
 pub const MEMBERS: u8 = 3;
@@ -22,7 +22,7 @@ pub const MEMBERS: u8 = 3;
 #[derive(Debug)]
 pub struct SoakCluster {
     /// The member processes.
-    pub ensemble: Ensemble,
+    pub ensemble: ProcessEnsemble,
     /// The committed transactions collected so far.
     pub logs: CommittedTxns,
     /// Whether the members run in network namespaces.
@@ -36,9 +36,10 @@ pub struct SoakCluster {
 impl SoakCluster {
     /// Starts the members and waits until all serve. They run in the namespaces with the prefix `network`, or on
     /// loopback if it is `None`.
-    pub fn start(binary: &Binary, network: Option<&str>) -> io::Result<Self> {
+    pub fn start(binary: &MenagerieBinary, network: Option<&str>) -> io::Result<Self> {
         let (disks, clocks) = (one_per_member(FreezableDisk::new), one_per_member(FakeWallClock::new));
-        let mut builder = EnsembleBuilder::new(&vec![Software::Menagerie(binary.clone()); MEMBERS.into()])?;
+        let mut builder =
+            ProcessEnsembleBuilder::new(&vec![ServerSoftware::Menagerie(binary.clone()); MEMBERS.into()])?;
         if let Some(prefix) = network {
             builder = builder.in_network(prefix);
         }
@@ -47,7 +48,7 @@ impl SoakCluster {
         builder = builder.set("syncLimit", "4").set("initLimit", "20");
         let mut ensemble = builder.set("snapCount", "3000").set("autopurge.purgeInterval", "0").prepare()?;
         for (id, clock) in &clocks {
-            ensemble.member_mut(*id).set_software(Software::Menagerie(clock.attach(binary.clone())));
+            ensemble.member_mut(*id).set_software(ServerSoftware::Menagerie(clock.attach(binary.clone())));
         }
         for (id, disk) in &disks {
             let data = ensemble.member(*id).data_dir();

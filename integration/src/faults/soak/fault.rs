@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use super::cluster::{MEMBERS, SoakCluster};
 use crate::TestResult;
-use crate::harness::ensemble::{Member, network};
+use crate::harness::ensemble::{MemberProcess, network};
 use crate::harness::process;
 
 /// Duration of a fault: three times the timeout between members (`syncLimit` ticks).
@@ -18,7 +18,7 @@ const DISK_WORKING_TIME: Duration = Duration::from_millis(50);
 const CLOCK_OFFSETS_HOURS: [i64; 4] = [-24, -1, 1, 24];
 
 /// A description of a fault's observed effect on the member, or `None` if no effect was observed.
-pub type Evidence = Option<String>;
+pub type FaultEvidence = Option<String>;
 
 /// A kind of fault that the soak test injects into a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct FaultRecord {
     /// When all members served again.
     pub recovered: Duration,
     /// The evidence that the fault took effect.
-    pub evidence: Evidence,
+    pub evidence: FaultEvidence,
 }
 
 impl SoakFault {
@@ -87,11 +87,11 @@ impl SoakFault {
     }
 
     /// Injects the fault into member `id`, and returns after reverting it.
-    pub fn inject(self, cluster: &mut SoakCluster, id: i64, rng: &mut fastrand::Rng) -> TestResult<Evidence> {
+    pub fn inject(self, cluster: &mut SoakCluster, id: i64, rng: &mut fastrand::Rng) -> TestResult<FaultEvidence> {
         match self {
             SoakFault::Kill => kill(cluster.ensemble.member_mut(id)),
             SoakFault::Pause => pause(cluster.ensemble.member(id)),
-            SoakFault::Cut => cut(cluster.ensemble.member(id)),
+            SoakFault::Cut => isolate(cluster.ensemble.member(id)),
             SoakFault::SlowDisk => slow_disk(cluster, id),
             SoakFault::FullDisk => full_disk(cluster, id),
             SoakFault::Clock => jump_clock(cluster, id, CLOCK_OFFSETS_HOURS[rng.usize(..CLOCK_OFFSETS_HOURS.len())]),
@@ -99,7 +99,7 @@ impl SoakFault {
     }
 }
 
-fn kill(member: &mut Member) -> TestResult<Evidence> {
+fn kill(member: &mut MemberProcess) -> TestResult<FaultEvidence> {
     member.kill9()?;
     sleep(FAULT_DURATION);
     let refused = member.four_letter_word("srvr").is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
@@ -107,7 +107,7 @@ fn kill(member: &mut Member) -> TestResult<Evidence> {
     Ok(refused.then(|| "refused connections".to_owned()))
 }
 
-fn pause(member: &Member) -> TestResult<Evidence> {
+fn pause(member: &MemberProcess) -> TestResult<FaultEvidence> {
     member.pause()?;
     sleep(FAULT_DURATION);
     let stopped = process::is_stopped(member.pid().ok_or("the member is not running")?)?;
@@ -115,7 +115,7 @@ fn pause(member: &Member) -> TestResult<Evidence> {
     Ok(stopped.then(|| "the kernel listed it as stopped".to_owned()))
 }
 
-fn cut(member: &Member) -> TestResult<Evidence> {
+fn isolate(member: &MemberProcess) -> TestResult<FaultEvidence> {
     network::isolate(member.spec().id.try_into()?, MEMBERS)?;
     sleep(FAULT_DURATION);
     let isolated = member.four_letter_word("srvr").is_ok_and(|answer| answer.contains("not currently serving"));
@@ -123,7 +123,7 @@ fn cut(member: &Member) -> TestResult<Evidence> {
     Ok(isolated.then(|| "answered \"not currently serving\"".to_owned()))
 }
 
-fn slow_disk(cluster: &SoakCluster, id: i64) -> TestResult<Evidence> {
+fn slow_disk(cluster: &SoakCluster, id: i64) -> TestResult<FaultEvidence> {
     let (member, disk) = (cluster.ensemble.member(id), cluster.disks.get(&id).ok_or("the member has no disk")?);
     let (before, began) = (disk_time(member), Instant::now());
     while began.elapsed() < FAULT_DURATION {
@@ -138,11 +138,11 @@ fn slow_disk(cluster: &SoakCluster, id: i64) -> TestResult<Evidence> {
 }
 
 /// Returns the total time that the member has spent writing and syncing its transaction log, according to `mntr`.
-fn disk_time(member: &Member) -> Option<Duration> {
+fn disk_time(member: &MemberProcess) -> Option<Duration> {
     member.metric("sum_sync_processor_queue_flush_time_ms").ok()??.parse().ok().map(Duration::from_millis)
 }
 
-fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<Evidence> {
+fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<FaultEvidence> {
     let member = cluster.ensemble.member_mut(id);
     let start_offset = member.log().len();
     let filler = cluster.disks.get(&id).ok_or("the member has no disk")?.fill()?;
@@ -158,7 +158,7 @@ fn full_disk(cluster: &mut SoakCluster, id: i64) -> TestResult<Evidence> {
     Ok(logged("the disk is almost full").then(|| "logged \"the disk is almost full\"".to_owned()))
 }
 
-fn jump_clock(cluster: &mut SoakCluster, id: i64, hours: i64) -> TestResult<Evidence> {
+fn jump_clock(cluster: &mut SoakCluster, id: i64, hours: i64) -> TestResult<FaultEvidence> {
     let clock = cluster.clocks.get(&id).ok_or("the member has no clock")?;
     let from_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64 + hours * 3_600_000;
     let (began, start_offset) = (Instant::now(), cluster.logs.records().len());

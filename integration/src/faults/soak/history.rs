@@ -3,16 +3,16 @@
 use std::ops::Range;
 
 use super::recipe_clients;
-use crate::scenarios::history::{Event, HistoryLine};
+use crate::scenarios::history::{HistoryEvent, HistoryLine};
 use crate::{check, scenarios};
 
 /// The histories of a soak test, which are the input of the checkers.
 #[derive(Clone, Debug)]
 pub struct SoakHistory {
     /// The raw clients' logs and the committed transactions.
-    pub service: check::History,
+    pub service: check::ServiceHistory,
     /// The history of the recipe clients.
-    pub recipes: scenarios::check::History,
+    pub recipes: scenarios::check::RecipeHistory,
 }
 
 /// The results of the soak test's checkers.
@@ -25,11 +25,11 @@ pub struct SoakVerdict {
 }
 
 impl SoakHistory {
-    /// Records a stall of the whole machine, which pauses all members. A guard's deadline does not account for a member
-    /// that resumes with stale state.
+    /// Records a stall of the whole machine as a pause of the members. The checker then shortens the overlapping holds,
+    /// because a lock guard's deadline does not account for a member that resumes with stale state.
     pub fn record_stall(&mut self, stall: &Range<i64>) {
         let line = |at, event| HistoryLine { at, client: "soak".to_owned(), subject: "machine".to_owned(), event };
-        self.recipes.lines.extend([line(stall.start, Event::Paused), line(stall.end, Event::Resumed)]);
+        self.recipes.lines.extend([line(stall.start, HistoryEvent::Paused), line(stall.end, HistoryEvent::Resumed)]);
     }
 
     /// Runs all checkers.
@@ -52,7 +52,7 @@ impl SoakHistory {
                 Err(violation) => violations.push(violation.to_string()),
             }
         }
-        let error = self.recipes.lines.iter().find(|line| matches!(line.event, Event::Violation(_)));
+        let error = self.recipes.lines.iter().find(|line| matches!(line.event, HistoryEvent::Violation(_)));
         violations.extend(error.map(|line| format!("a recipe returned an unexpected error: {line}")));
         SoakVerdict { passed, violations }
     }

@@ -1,8 +1,8 @@
 //! The soak test: three members serve a steady load, and a fault is injected into one of them every 20 seconds.
 //! Afterwards the clients' histories are checked, and a Markdown report with a chart is written.
 //!
-//! The load comes from raw protocol clients (`Workload`) and from clients that use recipes. [`run`](mod@run) is the
-//! entry point.
+//! The load comes from raw protocol clients (`RandomWorkload`) and from clients that use recipes. [`run`](mod@run) is
+//! the entry point.
 
 pub mod chart;
 pub mod cluster;

@@ -6,8 +6,8 @@ use menagerie_core::wire::txn::Txn;
 
 use super::history::SoakHistory;
 use super::recipe_clients::LONG_LOCK;
-use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, History};
-use crate::scenarios::history::{Event, HistoryLine};
+use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, ServiceHistory};
+use crate::scenarios::history::{HistoryEvent, HistoryLine};
 
 /// A kind of violation to plant in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -27,23 +27,23 @@ pub enum PlantedViolation {
 }
 
 impl PlantedViolation {
-    /// Plants the violation in `record`. Returns `None` if the history has no suitable entry to edit.
-    pub fn apply(self, record: &mut SoakHistory) -> Option<()> {
+    /// Plants the violation in `history`. Returns `None` if the history has no suitable entry to edit.
+    pub fn apply(self, history: &mut SoakHistory) -> Option<()> {
         let edit: fn(&mut Vec<ClientLogEntry>) -> Option<()> = match self {
-            PlantedViolation::LostWrite => return lose_write(&mut record.service),
-            PlantedViolation::TwoHolders => return extend_hold(&mut record.recipes.lines),
-            PlantedViolation::ReorderedWrite => |steps| reorder_write(steps),
-            PlantedViolation::StaleRead => |steps| make_read_stale(steps),
+            PlantedViolation::LostWrite => return lose_write(&mut history.service),
+            PlantedViolation::TwoHolders => return extend_hold(&mut history.recipes.lines),
+            PlantedViolation::ReorderedWrite => |entries| reorder_write(entries),
+            PlantedViolation::StaleRead => |entries| make_read_stale(entries),
             PlantedViolation::LostEvent => lose_event,
-            PlantedViolation::EarlyEvent => |steps| advance_event(steps),
+            PlantedViolation::EarlyEvent => |entries| advance_event(entries),
         };
-        record.service.clients.iter_mut().find_map(|log| edit(&mut log.entries))
+        history.service.clients.iter_mut().find_map(|log| edit(&mut log.entries))
     }
 }
 
-/// Returns the zxid of `step` if it is a reply to a create or a multi.
-fn write_zxid(step: &ClientLogEntry) -> Option<Zxid> {
-    match step.event {
+/// Returns the zxid of `entry` if it is the reply to a successful create or to a multi.
+fn write_zxid(entry: &ClientLogEntry) -> Option<Zxid> {
+    match entry.event {
         ClientEvent::Response { zxid, response: ClientResponse::Created { .. } | ClientResponse::Multi(_), .. } => {
             Some(zxid)
         }
@@ -53,9 +53,9 @@ fn write_zxid(step: &ClientLogEntry) -> Option<Zxid> {
 
 /// Removes the last failed multi that a client got a reply to. This loss is the hardest to detect: the tree is
 /// unchanged, so no read reveals it.
-fn lose_write(history: &mut History) -> Option<()> {
+fn lose_write(history: &mut ServiceHistory) -> Option<()> {
     let is_answered =
-        |zxid| history.clients.iter().flat_map(|log| &log.entries).any(|step| write_zxid(step) == Some(zxid));
+        |zxid| history.clients.iter().flat_map(|log| &log.entries).any(|entry| write_zxid(entry) == Some(zxid));
     let failed = |txn: &Txn| matches!(txn, Txn::Multi(parts) if matches!(parts.first(), Some(Txn::Error { .. })));
     let at = history.committed.iter().rposition(|record| failed(&record.txn) && is_answered(record.header.zxid))?;
     history.committed.remove(at);
@@ -63,16 +63,16 @@ fn lose_write(history: &mut History) -> Option<()> {
 }
 
 /// Backdates the reply to a client's last create or multi to the start of the run.
-fn reorder_write(steps: &mut [ClientLogEntry]) -> Option<()> {
-    steps.iter_mut().filter(|step| write_zxid(step).is_some()).skip(1).last()?.at = 0;
+fn reorder_write(entries: &mut [ClientLogEntry]) -> Option<()> {
+    entries.iter_mut().filter(|entry| write_zxid(entry).is_some()).skip(1).last()?.at = 0;
     Some(())
 }
 
 /// Replaces the result of a read with an earlier version of the same znode.
-fn make_read_stale(steps: &mut [ClientLogEntry]) -> Option<()> {
+fn make_read_stale(entries: &mut [ClientLogEntry]) -> Option<()> {
     let mut earlier = Vec::new();
-    for step in steps {
-        let ClientEvent::Response { response: ClientResponse::Data { data, stat }, .. } = &mut step.event else {
+    for entry in entries {
+        let ClientEvent::Response { response: ClientResponse::Data { data, stat }, .. } = &mut entry.event else {
             continue;
         };
         earlier.push((data.clone(), stat.clone()));
@@ -85,27 +85,30 @@ fn make_read_stale(steps: &mut [ClientLogEntry]) -> Option<()> {
 }
 
 /// Removes a watch event that is followed by a reply on the same connection.
-fn lose_event(steps: &mut Vec<ClientLogEntry>) -> Option<()> {
+fn lose_event(entries: &mut Vec<ClientLogEntry>) -> Option<()> {
     let is_candidate = |pair: &[ClientLogEntry]| {
         matches!((&pair[0].event, &pair[1].event), (ClientEvent::WatchEvent { .. }, ClientEvent::Response { .. }))
     };
-    steps.remove(steps.windows(2).rposition(is_candidate)?);
+    entries.remove(entries.windows(2).rposition(is_candidate)?);
     Some(())
 }
 
-/// Moves a watch event ahead of a reply whose zxid is older than the event's.
-fn advance_event(steps: &mut [ClientLogEntry]) -> Option<()> {
+/// Swaps a watch event with the preceding reply to a create or multi, if that reply's zxid is lower than the event's.
+fn advance_event(entries: &mut [ClientLogEntry]) -> Option<()> {
     let is_candidate = |pair: &[ClientLogEntry]| match (write_zxid(&pair[0]), &pair[1].event) {
         (Some(before), ClientEvent::WatchEvent { zxid, .. }) => before < *zxid,
         _ => false,
     };
-    let at = steps.windows(2).rposition(is_candidate)?;
-    steps.swap(at, at + 1);
+    let at = entries.windows(2).rposition(is_candidate)?;
+    entries.swap(at, at + 1);
     Some(())
 }
 
-/// Removes the end of the first hold of the long lock. The hold then lasts until its guard's deadline.
+/// Removes the line that records the end of the first hold of `LONG_LOCK`. The checker then assumes that the lock was
+/// held until its guard's deadline.
 fn extend_hold(lines: &mut Vec<HistoryLine>) -> Option<()> {
-    lines.remove(lines.iter().position(|line| line.subject == LONG_LOCK && matches!(line.event, Event::Ended { .. }))?);
+    lines.remove(
+        lines.iter().position(|line| line.subject == LONG_LOCK && matches!(line.event, HistoryEvent::Ended { .. }))?,
+    );
     Some(())
 }

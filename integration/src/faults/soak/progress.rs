@@ -6,16 +6,16 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use super::timeline::format_minutes;
-use crate::harness::ensemble::workload::Workload;
+use crate::harness::ensemble::workload::RandomWorkload;
 use crate::scenarios::clock::{self, MS};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// A refresh interval that takes longer than this counts as a machine stall, in nanoseconds.
+/// If the progress thread sleeps for longer than this many nanoseconds, the whole machine is assumed to have stalled.
 const STALL_THRESHOLD_NS: i64 = 4_000 * MS;
 
 /// Prints progress to standard error until `states` is closed. On a terminal it rewrites one line; otherwise it prints
 /// one line per state. Returns the machine stalls as ranges of [`clock::now`].
-pub fn show(workload: &Workload, length: Duration, states: &Receiver<String>) -> Vec<Range<i64>> {
+pub fn show(workload: &RandomWorkload, length: Duration, states: &Receiver<String>) -> Vec<Range<i64>> {
     let (mut state, mut stalls, mut last_wakeup) = ("no fault yet".to_owned(), Vec::new(), clock::now());
     let is_terminal = stderr().is_terminal();
     loop {

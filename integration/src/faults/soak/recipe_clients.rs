@@ -1,5 +1,5 @@
-//! The soak test's recipe clients. They run the lock, semaphore and election scenarios at a low rate, plus a lock that
-//! is held long enough to span faults.
+//! The soak test's recipe clients. They run the lock, read-write lock, semaphore and election scenarios at a low rate,
+//! plus a lock that is held long enough to span faults.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use tokio::task::JoinSet;
 
 use crate::TestResult;
 use crate::faults::storm::run;
-use crate::scenarios::actor::{Actor, fence_path};
-use crate::scenarios::check::{History, Violation, holders};
-use crate::scenarios::failure::{Outcome, tolerate};
-use crate::scenarios::history::{Event, Journal};
+use crate::scenarios::actor::{RecipeActor, fence_path};
+use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
+use crate::scenarios::failure::{ScenarioResult, tolerate};
+use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
 use crate::scenarios::hold::record_hold;
 use crate::scenarios::recipes::{election, lock, rw_lock, semaphore};
-use crate::scenarios::scenario::Scenario;
+use crate::scenarios::scenario::RecipeScenario;
 
 /// Number of clients that contend for each recipe.
 pub const CONTENDERS: usize = 2;
@@ -28,18 +28,18 @@ const MAX_LONG_HOLD_MS: u64 = 8_000;
 const ACTION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the scenarios that the recipe clients run.
-pub fn scenarios() -> Vec<Box<dyn Scenario>> {
+pub fn scenarios() -> Vec<Box<dyn RecipeScenario>> {
     vec![
-        Box::new(lock::Locks),
-        Box::new(LongLock),
-        Box::new(rw_lock::RwLocks),
-        Box::new(semaphore::Semaphores::new(None)),
-        Box::new(election::Elections),
+        Box::new(lock::LockScenario),
+        Box::new(LongLockScenario),
+        Box::new(rw_lock::RwLockScenario),
+        Box::new(semaphore::SemaphoreScenario::new(None)),
+        Box::new(election::ElectionScenario),
     ]
 }
 
 /// Starts the recipe clients. They run until the returned set is shut down.
-pub async fn start(hosts: &str, journal: &Journal, rng: &mut fastrand::Rng) -> TestResult<JoinSet<()>> {
+pub async fn start(hosts: &str, journal: &HistoryRecorder, rng: &mut fastrand::Rng) -> TestResult<JoinSet<()>> {
     run::prepare(hosts, &scenarios(), CONTENDERS).await?;
     let mut tasks = JoinSet::new();
     for scenario_number in 0..scenarios().len() {
@@ -49,13 +49,17 @@ pub async fn start(hosts: &str, journal: &Journal, rng: &mut fastrand::Rng) -> T
             let scenario = scenarios().swap_remove(scenario_number);
             let (client, journal) =
                 (Client::connect(hosts).await?, journal.for_client(format!("{}-{number}", scenario.name())));
-            tasks.spawn(contend(Actor::new(number, CONTENDERS, client, journal, rng.fork()), scenario, first_tick));
+            tasks.spawn(contend(
+                RecipeActor::new(number, CONTENDERS, client, journal, rng.fork()),
+                scenario,
+                first_tick,
+            ));
         }
     }
     Ok(tasks)
 }
 
-async fn contend(mut actor: Actor, scenario: Box<dyn Scenario>, first_tick: tokio::time::Instant) {
+async fn contend(mut actor: RecipeActor, scenario: Box<dyn RecipeScenario>, first_tick: tokio::time::Instant) {
     let mut ticks = tokio::time::interval_at(first_tick, ACTION_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
@@ -68,21 +72,21 @@ async fn contend(mut actor: Actor, scenario: Box<dyn Scenario>, first_tick: toki
             Err(error) => Err(format!("cannot open a new session: {error}")),
         };
         if let Err(message) = outcome {
-            actor.journal.record(scenario.name(), Event::Violation(message));
+            actor.journal.record(scenario.name(), HistoryEvent::Violation(message));
         }
     }
 }
 
 /// A lock scenario whose holder keeps the lock for several seconds, even while disconnected.
-struct LongLock;
+struct LongLockScenario;
 
 #[async_trait]
-impl Scenario for LongLock {
+impl RecipeScenario for LongLockScenario {
     fn name(&self) -> &'static str {
         LONG_LOCK
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let guard = Lock::acquire(format!("/{LONG_LOCK}")).on(&actor.client).loss_policy(LossPolicy::Expired).await?;
         record_hold(&actor.journal, LONG_LOCK, 1, &*guard, actor.idle(MAX_LONG_HOLD_MS)).await;
         actor.fenced_write(LONG_LOCK, guard.fenced(), &guard).await?;
@@ -93,7 +97,7 @@ impl Scenario for LongLock {
         vec![fence_path(LONG_LOCK)]
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check_writes(history, LONG_LOCK)?;
         holders::check(history, 1, |resource| resource == LONG_LOCK)
     }

@@ -8,7 +8,7 @@ use std::{fs, io};
 use super::chart::SoakChart;
 use super::fault::{FaultRecord, SoakFault};
 use super::history::SoakVerdict;
-use super::timeline::{Timeline, format_minutes};
+use super::timeline::{LatencyTimeline, format_minutes};
 
 /// File name of the report.
 pub const REPORT_FILE: &str = "soak-report.md";
@@ -23,9 +23,9 @@ pub struct SoakReport {
     /// Sentences that describe the setup and the limitations of the run.
     pub notes: Vec<String>,
     /// The injected faults.
-    pub incidents: Vec<FaultRecord>,
+    pub fault_records: Vec<FaultRecord>,
     /// The timing of the raw clients' requests.
-    pub timeline: Timeline,
+    pub timeline: LatencyTimeline,
     /// The checkers' results.
     pub verdict: SoakVerdict,
 }
@@ -33,14 +33,17 @@ pub struct SoakReport {
 impl SoakReport {
     /// Writes the report and its chart to `folder`.
     pub fn save(&self, folder: &Path) -> io::Result<()> {
-        fs::write(folder.join(CHART_FILE), SoakChart::new(&self.timeline, &self.incidents, self.length).to_string())?;
+        fs::write(
+            folder.join(CHART_FILE),
+            SoakChart::new(&self.timeline, &self.fault_records, self.length).to_string(),
+        )?;
         fs::write(folder.join(REPORT_FILE), self.to_string())
     }
 
     /// Returns a one-sentence summary of the result.
     pub fn headline(&self) -> String {
         let result = if self.verdict.violations.is_empty() { "No violation" } else { "VIOLATION" };
-        format!("{result} in {} minutes with {} faults.", format_minutes(self.length), self.incidents.len())
+        format!("{result} in {} minutes with {} faults.", format_minutes(self.length), self.fault_records.len())
     }
 
     fn write_load(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -59,28 +62,28 @@ impl SoakReport {
     }
 
     fn write_faults(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let gap = |incident: &FaultRecord| self.timeline.longest_write_gap(&(incident.began..incident.recovered));
+        let gap = |record: &FaultRecord| self.timeline.longest_write_gap(&(record.began..record.recovered));
         writeln!(
             f,
             "\n## Faults\n\nThe *gap* is the longest time in which no raw client received a reply to a write.\n"
         )?;
         writeln!(f, "| fault | with evidence | worst gap |\n| --- | ---: | ---: |")?;
         for fault in SoakFault::ALL {
-            let all = self.incidents.iter().filter(|incident| incident.fault == fault);
+            let all = self.fault_records.iter().filter(|record| record.fault == fault);
             let Some(worst) = all.clone().map(gap).max() else { continue };
-            let with_evidence = all.clone().filter(|incident| incident.evidence.is_some()).count();
+            let with_evidence = all.clone().filter(|record| record.evidence.is_some()).count();
             writeln!(f, "| {} | {with_evidence} of {} | {:.1} s |", fault.name(), all.count(), worst.as_secs_f64())?;
         }
         writeln!(f, "\n<details><summary>Each fault and its evidence</summary>\n")?;
-        for incident in &self.incidents {
-            let FaultRecord { fault, member, leaders: (before, after), began, evidence, .. } = incident;
+        for record in &self.fault_records {
+            let FaultRecord { fault, member, leaders: (before, after), began, evidence, .. } = record;
             let role = if member == before { "leader" } else { "follower" };
             let evidence = evidence.as_deref().unwrap_or("no effect was observed");
             write!(f, "- {} **{}**, {role} {member}: {evidence}. ", format_minutes(*began), fault.name())?;
             if before != after {
                 write!(f, "Member {after} took over. ")?;
             }
-            writeln!(f, "Gap {:.1} s.", gap(incident).as_secs_f64())?;
+            writeln!(f, "Gap {:.1} s.", gap(record).as_secs_f64())?;
         }
         writeln!(f, "\n</details>")
     }

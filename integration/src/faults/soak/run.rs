@@ -12,12 +12,12 @@ use super::fault::{FaultRecord, SoakFault};
 use super::history::SoakHistory;
 use super::plant::PlantedViolation;
 use super::report::{CHART_FILE, REPORT_FILE, SoakReport};
-use super::timeline::Timeline;
+use super::timeline::LatencyTimeline;
 use super::{progress, recipe_clients};
-use crate::harness::binary::Binary;
-use crate::harness::ensemble::workload::Workload;
+use crate::harness::binary::MenagerieBinary;
+use crate::harness::ensemble::workload::RandomWorkload;
 use crate::harness::process;
-use crate::scenarios::history::{Journal, Reader};
+use crate::scenarios::history::{HistoryFileReader, HistoryRecorder};
 use crate::{TestResult, check, scenarios};
 
 /// Time of the first fault and interval between faults, in seconds.
@@ -33,12 +33,13 @@ const RECOVERY_WRITES: u64 = 20;
 #[derive(Clone, Debug)]
 pub struct SoakOptions {
     /// The server binary to test.
-    pub binary: Binary,
+    pub binary: MenagerieBinary,
     /// How long the load lasts.
     pub length: Duration,
     /// Determines the faults and the requests, but not their timing.
     pub seed: u64,
-    /// The prefix of the network namespaces, if this process runs in their hub.
+    /// The name prefix of the members' network namespaces, or `None` to run on loopback. If it is set, this process
+    /// must run in the hub namespace that routes between them.
     pub network: Option<String>,
     /// A violation to plant before the check.
     pub plant: Option<PlantedViolation>,
@@ -58,22 +59,22 @@ pub fn run(options: &SoakOptions) -> TestResult<SoakReport> {
     let mut cluster = SoakCluster::start(&options.binary, options.network.as_deref())?;
     let mut notes = describe(options, &cluster)?;
     eprintln!("{}", notes.join("\n"));
-    let outcome = drive(options, &mut cluster, &mut notes);
+    let outcome = run_with_faults(options, &mut cluster, &mut notes);
     cluster.save_output(&options.out)?;
-    let (mut record, incidents) = outcome?;
+    let (mut history, fault_records) = outcome?;
 
-    let timeline = Timeline::from_logs(&record.service.clients);
+    let timeline = LatencyTimeline::from_logs(&history.service.clients);
     let began = Instant::now();
-    let mut verdict = record.check();
+    let mut verdict = history.check();
     let (took, mib) = (began.elapsed().as_secs_f64(), process::peak_kib(std::process::id())? / 1024);
     notes.push(format!("The check took {took:.1} s. Clients and checker used at most {mib} MiB."));
     // A planted violation must not hide a real one.
     if let Some(plant) = options.plant.filter(|_| verdict.violations.is_empty()) {
-        plant.apply(&mut record).ok_or("the history is too short to plant this violation; run for longer")?;
-        verdict = record.check();
+        plant.apply(&mut history).ok_or("the history is too short to plant this violation; run for longer")?;
+        verdict = history.check();
         notes.push(format!("The history passed. Then `{plant:?}` was **planted** in it, and it was checked again."));
     }
-    let report = SoakReport { length: options.length, notes, incidents, timeline, verdict };
+    let report = SoakReport { length: options.length, notes, fault_records, timeline, verdict };
     report.save(&options.out)?;
     Ok(report)
 }
@@ -98,29 +99,29 @@ fn describe(options: &SoakOptions, cluster: &SoakCluster) -> TestResult<Vec<Stri
 }
 
 /// Runs the clients while injecting faults, then stops the clients and the members.
-fn drive(
+fn run_with_faults(
     options: &SoakOptions,
     cluster: &mut SoakCluster,
     notes: &mut Vec<String>,
 ) -> TestResult<(SoakHistory, Vec<FaultRecord>)> {
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let folder = tempfile::tempdir()?;
-    let journal = Journal::open(folder.path(), "soak", 0)?;
+    let journal = HistoryRecorder::open(folder.path(), "soak", 0)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut contenders =
         runtime.block_on(recipe_clients::start(&cluster.ensemble.connect_string(), &journal, &mut rng))?;
     let servers = cluster.ensemble.members().iter().map(|member| member.spec().client_address()).collect();
-    let workload = Workload::start(RAW_CLIENTS, servers, PAUSE_MS, options.seed);
+    let workload = RandomWorkload::start(RAW_CLIENTS, servers, PAUSE_MS, options.seed);
 
-    let (incidents, stalls) = thread::scope(|threads| {
+    let (fault_records, stalls) = thread::scope(|threads| {
         let (workload, (states, state_receiver)) = (&workload, mpsc::channel());
         let progress = threads.spawn(move || progress::show(workload, options.length, &state_receiver));
-        let incidents = inject_faults(cluster, workload, options.length, &mut rng, &states);
+        let fault_records = inject_faults(cluster, workload, options.length, &mut rng, &states);
         drop(states);
-        (incidents, progress.join())
+        (fault_records, progress.join())
     });
     let clients = workload.stop()?;
-    let (incidents, stalls) = (incidents?, stalls.map_err(|_| "the progress thread panicked")?);
+    let (fault_records, stalls) = (fault_records?, stalls.map_err(|_| "the progress thread panicked")?);
     // These tasks end only by panicking; propagate such a panic.
     contenders.try_join_next().transpose()?;
     runtime.block_on(contenders.shutdown());
@@ -128,27 +129,27 @@ fn drive(
     notes.push("The members ended with the same last transaction, and the digests of their trees agree.".to_owned());
 
     let committed = std::mem::take(&mut cluster.logs).finish(&mut cluster.ensemble)?;
-    let recipes = scenarios::check::History { lines: Reader::open(folder.path())?.next_lines()? };
-    let mut record = SoakHistory { service: check::History { clients, committed }, recipes };
+    let recipes = scenarios::check::RecipeHistory { lines: HistoryFileReader::open(folder.path())?.next_lines()? };
+    let mut history = SoakHistory { service: check::ServiceHistory { clients, committed }, recipes };
     for stall in &stalls {
-        record.record_stall(stall);
+        history.record_stall(stall);
         let seconds = Duration::from_nanos(stall.end.abs_diff(stall.start)).as_secs();
         notes.push(format!(
             "The machine stalled for {seconds} s. Only fenced writes verify mutual exclusion in that time."
         ));
     }
-    Ok((record, incidents))
+    Ok((history, fault_records))
 }
 
 fn inject_faults(
     cluster: &mut SoakCluster,
-    workload: &Workload,
+    workload: &RandomWorkload,
     length: Duration,
     rng: &mut fastrand::Rng,
     states: &Sender<String>,
 ) -> TestResult<Vec<FaultRecord>> {
     let now = || workload.started().elapsed();
-    let (mut incidents, mut remaining_faults) = (Vec::new(), Vec::new());
+    let (mut fault_records, mut remaining_faults) = (Vec::new(), Vec::new());
     for due in (FIRST_FAULT_SECONDS..length.as_secs()).step_by(FAULT_INTERVAL_SECONDS).map(Duration::from_secs) {
         // Skip a fault whose start time has passed because of a slow recovery.
         let Some(wait) = due.checked_sub(now()) else { continue };
@@ -162,14 +163,14 @@ fn inject_faults(
         let fault = remaining_faults.pop().ok_or("no fault can be injected on this machine")?;
         let leader = cluster.wait_for_stable_leader()?;
         let member = if fault == SoakFault::Clock || rng.bool() { leader } else { rng.i64(1..=MEMBERS.into()) };
-        let (number, began) = (incidents.len() + 1, now());
+        let (number, began) = (fault_records.len() + 1, now());
         states.send(format!("fault {number}: {}, member {member}", fault.name()))?;
         let evidence = fault.inject(cluster, member, rng)?;
         let ended = now();
         let next = cluster.wait_for_stable_leader()?;
         let target_count = workload.write_replies() + RECOVERY_WRITES;
         cluster.ensemble.wait("writes did not resume", |_| (workload.write_replies() >= target_count).then_some(()))?;
-        incidents.push(FaultRecord {
+        fault_records.push(FaultRecord {
             fault,
             member,
             leaders: (leader, next),
@@ -184,5 +185,5 @@ fn inject_faults(
     thread::sleep(length.saturating_sub(now()));
     states.send("comparing the members".to_owned())?;
     cluster.ensemble.wait_for_new_digests()?;
-    Ok(incidents)
+    Ok(fault_records)
 }

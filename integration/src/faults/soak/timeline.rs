@@ -8,15 +8,15 @@ use crate::check::{ClientEvent, ClientLog};
 
 /// The reply times and latencies of all requests in a soak test.
 #[derive(Clone, Debug)]
-pub struct Timeline {
+pub struct LatencyTimeline {
     /// The replies, sorted by arrival time.
-    replies: Vec<Reply>,
+    replies: Vec<ReplyTiming>,
     /// Number of requests that got no reply because they timed out or lost their connection.
     pub unanswered: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Reply {
+struct ReplyTiming {
     at: Duration,
     latency: Duration,
     is_write: bool,
@@ -24,23 +24,23 @@ struct Reply {
 
 /// A sorted list of request latencies.
 #[derive(Clone, Debug)]
-pub struct Latencies(Vec<Duration>);
+pub struct SortedLatencies(Vec<Duration>);
 
-impl Timeline {
+impl LatencyTimeline {
     /// Builds the timeline from client logs whose timestamps are in microseconds.
     pub fn from_logs(clients: &[ClientLog]) -> Self {
         let (mut replies, mut requests) = (Vec::new(), 0);
         for log in clients {
             let mut pending = BTreeMap::new();
-            for step in &log.entries {
-                let at = Duration::from_micros(step.at);
-                match &step.event {
+            for entry in &log.entries {
+                let at = Duration::from_micros(entry.at);
+                match &entry.event {
                     ClientEvent::Request { xid, request } => {
                         requests += 1;
                         pending.insert(xid, (at, request.is_write()));
                     }
                     ClientEvent::Response { xid, .. } => {
-                        let reply = |(sent, is_write)| Reply { at, latency: at.saturating_sub(sent), is_write };
+                        let reply = |(sent, is_write)| ReplyTiming { at, latency: at.saturating_sub(sent), is_write };
                         replies.extend(pending.remove(xid).map(reply));
                     }
                     _ => {}
@@ -48,14 +48,14 @@ impl Timeline {
             }
         }
         replies.sort_by_key(|reply| reply.at);
-        Timeline { unanswered: requests - replies.len(), replies }
+        LatencyTimeline { unanswered: requests - replies.len(), replies }
     }
 
     /// Returns the latencies of the requests whose replies arrived during `time`.
-    pub fn latencies(&self, time: &Range<Duration>) -> Latencies {
+    pub fn latencies(&self, time: &Range<Duration>) -> SortedLatencies {
         let mut latencies: Vec<_> = self.within(time).iter().map(|reply| reply.latency).collect();
         latencies.sort_unstable();
-        Latencies(latencies)
+        SortedLatencies(latencies)
     }
 
     /// Returns the longest interval within `time` in which no client received a reply to a write.
@@ -65,13 +65,13 @@ impl Timeline {
         starts.zip(writes.chain([time.end])).map(|(start, end)| end.saturating_sub(start)).max().unwrap_or_default()
     }
 
-    fn within(&self, time: &Range<Duration>) -> &[Reply] {
+    fn within(&self, time: &Range<Duration>) -> &[ReplyTiming] {
         let index = |at| self.replies.partition_point(|reply| reply.at < at);
         &self.replies[index(time.start)..index(time.end)]
     }
 }
 
-impl Latencies {
+impl SortedLatencies {
     /// Returns the number of requests.
     pub fn count(&self) -> usize {
         self.0.len()

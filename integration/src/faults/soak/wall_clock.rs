@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use tempfile::TempDir;
 
-use crate::harness::binary::Binary;
+use crate::harness::binary::MenagerieBinary;
 
 /// An adjustable wall clock for one server process. Its offset is initially zero.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl FakeWallClock {
     }
 
     /// Returns `binary` with an environment that makes its servers use this clock.
-    pub fn attach(&self, binary: Binary) -> Binary {
+    pub fn attach(&self, binary: MenagerieBinary) -> MenagerieBinary {
         binary
             .env("LD_PRELOAD", &self.library)
             .env("FAKETIME_TIMESTAMP_FILE", self.file())

@@ -17,10 +17,10 @@ use menagerie_core::client::Client;
 use menagerie_recipes::ensure_session;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::scenarios::actor::Actor;
+use crate::scenarios::actor::RecipeActor;
 use crate::scenarios::failure::tolerate;
-use crate::scenarios::history::{Event, Journal};
-use crate::scenarios::scenario::Scenario;
+use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
+use crate::scenarios::scenario::RecipeScenario;
 use crate::{LONG_SESSION, TestResult};
 
 /// Name of the file that makes clients drop their calls and guards while keeping their sessions.
@@ -55,18 +55,18 @@ pub struct ClientProcessConfig {
     pub seed: u64,
 }
 
-type Scenarios = Arc<Vec<Box<dyn Scenario>>>;
+type SharedScenarios = Arc<Vec<Box<dyn RecipeScenario>>>;
 
 /// Runs the clients of this process until all have finished the final pass.
 ///
 /// # Errors
 /// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
-pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn Scenario>>) -> TestResult {
-    let journal = Journal::open(&config.folder, &format!("process-{}", config.process), config.process)?;
+pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
+    let journal = HistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
     let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        panic_journal.record("panic", Event::Violation(panic.to_string()));
+        panic_journal.record("panic", HistoryEvent::Violation(panic.to_string()));
         default_hook(panic);
     }));
     thread::scope(|threads| {
@@ -81,7 +81,12 @@ pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn Scenario>>) -> T
 }
 
 /// Runs one client: a series of short-lived runtimes while faults are injected, then the final pass.
-fn run_client(config: &ClientProcessConfig, number: usize, scenarios: &Scenarios, journal: &Journal) -> TestResult {
+fn run_client(
+    config: &ClientProcessConfig,
+    number: usize,
+    scenarios: &SharedScenarios,
+    journal: &HistoryRecorder,
+) -> TestResult {
     let mut rng = fastrand::Rng::with_seed(config.seed ^ (u64::from(config.process) << 32) ^ number as u64);
     let mut incarnation = 0;
     while !config.file_exists(CANCEL_FILE) {
@@ -98,7 +103,7 @@ fn run_client(config: &ClientProcessConfig, number: usize, scenarios: &Scenarios
         });
         // Record this before the runtime is dropped. Dropping it closes the sessions, and other clients can then
         // acquire their locks.
-        journal.record("client", Event::Shutdown);
+        journal.record("client", HistoryEvent::Shutdown);
         if rng.bool() {
             runtime.shutdown_background();
         }
@@ -106,7 +111,7 @@ fn run_client(config: &ClientProcessConfig, number: usize, scenarios: &Scenarios
     let journal = journal.for_client(format!("{number}/{}{FINAL_PASS_SUFFIX}", config.process));
     Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(async {
         let client = Client::builder().hosts(&config.hosts).session_timeout(LONG_SESSION).connect().await?;
-        let mut actor = Actor::new(number, config.actors, client, journal, rng);
+        let mut actor = RecipeActor::new(number, config.actors, client, journal, rng);
         actor.is_settling = true;
         final_pass(&actor, scenarios).await;
         Ok(actor.client.close().await?)
@@ -123,8 +128,8 @@ fn runtime(rng: &mut fastrand::Rng) -> std::io::Result<Runtime> {
 async fn run_session(
     config: ClientProcessConfig,
     number: usize,
-    scenarios: Scenarios,
-    journal: Journal,
+    scenarios: SharedScenarios,
+    journal: HistoryRecorder,
     mut rng: fastrand::Rng,
 ) {
     let time = Duration::from_millis(rng.u64(SESSION_TIMEOUT_MS));
@@ -137,19 +142,19 @@ async fn run_session(
             break client;
         }
     };
-    let last = Mutex::new(client.clone());
+    let latest_client = Mutex::new(client.clone());
     let task = |task: usize| {
         // Every task gets a unique actor number. The first task uses the client's own number.
         let (number, rng) = (number + task * config.actors, rng.fork());
         let (client, journal) = (client.clone(), journal.clone());
-        run_scenarios(Actor::new(number, config.actors, client, journal, rng), &scenarios, &last)
+        run_scenarios(RecipeActor::new(number, config.actors, client, journal, rng), &scenarios, &latest_client)
     };
     tokio::select! {
         _all = join_all((0..TASKS_PER_CLIENT).map(task)) => {}
         () = config.wait_for_file(CANCEL_FILE) => {}
     }
     config.wait_for_file(FINAL_PASS_FILE).await;
-    drop(last);
+    drop(latest_client);
 }
 
 /// Completes after `time`, unless the `calm` file exists by then, in which case it never completes.
@@ -160,34 +165,36 @@ async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
     }
 }
 
-/// Runs random scenarios in a loop. Stores the current client in `last`, which keeps the session open after this future
-/// is dropped.
-async fn run_scenarios(mut actor: Actor, scenarios: &Scenarios, last: &Mutex<Client>) {
+/// Runs random scenarios in a loop. Stores the current client in `latest_client`, which keeps the session open after
+/// this future is dropped.
+async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios, latest_client: &Mutex<Client>) {
     loop {
         match ensure_session(&actor.client).await {
             Ok(client) => actor.client = client,
             Err(error) => {
-                return actor.journal.record("client", Event::Violation(format!("cannot open a new session: {error}")));
+                return actor
+                    .journal
+                    .record("client", HistoryEvent::Violation(format!("cannot open a new session: {error}")));
             }
         }
-        last.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&actor.client);
-        let scenario = &scenarios[actor.below(scenarios.len())];
-        actor.journal.record(scenario.name(), Event::StepStarted);
+        latest_client.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&actor.client);
+        let scenario = &scenarios[actor.random_below(scenarios.len())];
+        actor.journal.record(scenario.name(), HistoryEvent::StepStarted);
         if let Err(error) = tolerate(scenario.act(&actor).await) {
-            actor.journal.record(scenario.name(), Event::Violation(error.to_string()));
+            actor.journal.record(scenario.name(), HistoryEvent::Violation(error.to_string()));
         }
     }
 }
 
 /// Uses each recipe once. All clients go through the recipes in the same order.
-async fn final_pass(actor: &Actor, scenarios: &Scenarios) {
+async fn final_pass(actor: &RecipeActor, scenarios: &SharedScenarios) {
     for scenario in scenarios.iter() {
-        actor.journal.record(scenario.name(), Event::StepStarted);
+        actor.journal.record(scenario.name(), HistoryEvent::StepStarted);
         if let Err(error) = scenario.settle(actor).await {
-            actor.journal.record(scenario.name(), Event::Violation(format!("final pass failed: {error}")));
+            actor.journal.record(scenario.name(), HistoryEvent::Violation(format!("final pass failed: {error}")));
         }
     }
-    actor.journal.record("client", Event::Note("finished the final pass".to_owned()));
+    actor.journal.record("client", HistoryEvent::Note("finished the final pass".to_owned()));
 }
 
 impl ClientProcessConfig {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use super::processes::ClientProcesses;
-use crate::harness::ensemble::Ensemble;
-use crate::scenarios::history::{Event, Journal};
+use crate::harness::ensemble::ProcessEnsemble;
+use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
 
 /// How long a member stays down or paused, in milliseconds. The other members keep serving.
 const MEMBER_DOWNTIME_MS: std::ops::Range<u64> = 500..4_000;
@@ -49,8 +49,8 @@ fn random_duration(rng: &mut fastrand::Rng, range: std::ops::Range<u64>) -> Dura
 /// # Errors
 /// Fails if a member does not recover.
 pub fn inject_member_faults(
-    ensemble: &mut Ensemble,
-    journal: &Journal,
+    ensemble: &mut ProcessEnsemble,
+    journal: &HistoryRecorder,
     mut rng: fastrand::Rng,
     stop: &StopFlag,
 ) -> io::Result<usize> {
@@ -65,26 +65,26 @@ pub fn inject_member_faults(
         let fault = rng.u8(..3);
         match fault {
             0 => {
-                journal.record(&name, Event::Note("is killed".to_owned()));
+                journal.record(&name, HistoryEvent::Note("is killed".to_owned()));
                 ensemble.member_mut(id).kill9()?;
             }
             1 => {
-                journal.record(&name, Event::Note("receives SIGTERM".to_owned()));
+                journal.record(&name, HistoryEvent::Note("receives SIGTERM".to_owned()));
                 ensemble.member_mut(id).terminate()?;
             }
             _ => {
-                journal.record(&name, Event::Paused);
+                journal.record(&name, HistoryEvent::Paused);
                 ensemble.member(id).pause()?;
             }
         }
         stop.sleep(random_duration(&mut rng, MEMBER_DOWNTIME_MS));
         if fault > 1 {
             ensemble.member(id).resume()?;
-            journal.record(&name, Event::Resumed);
+            journal.record(&name, HistoryEvent::Resumed);
         }
         ensemble.start_all()?;
         ensemble.wait_until_all_serve()?;
-        journal.record(&name, Event::Note("serves".to_owned()));
+        journal.record(&name, HistoryEvent::Note("serves".to_owned()));
         count += 1;
     }
 }
@@ -95,7 +95,7 @@ pub fn inject_member_faults(
 /// Fails if a client process exits unexpectedly.
 pub fn inject_client_faults(
     processes: &mut ClientProcesses,
-    journal: &Journal,
+    journal: &HistoryRecorder,
     mut rng: fastrand::Rng,
     stop: &StopFlag,
 ) -> io::Result<usize> {
@@ -109,14 +109,14 @@ pub fn inject_client_faults(
         let index = rng.usize(..processes.count());
         let name = format!("clients-{index}");
         if rng.bool() {
-            journal.record(&name, Event::Note("are killed".to_owned()));
+            journal.record(&name, HistoryEvent::Note("are killed".to_owned()));
             processes.replace(index)?;
         } else {
-            journal.record(&name, Event::Note("are paused".to_owned()));
+            journal.record(&name, HistoryEvent::Note("are paused".to_owned()));
             processes.signal(index, "STOP")?;
             stop.sleep(random_duration(&mut rng, CLIENT_PAUSE_MS));
             processes.signal(index, "CONT")?;
-            journal.record(&name, Event::Note("are resumed".to_owned()));
+            journal.record(&name, HistoryEvent::Note("are resumed".to_owned()));
         }
         count += 1;
     }

@@ -8,9 +8,9 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
 use crate::TestResult;
-use crate::harness::ensemble::Ensemble;
+use crate::harness::ensemble::ProcessEnsemble;
 use crate::scenarios::check::commits::{is_session_scoped, may_remain};
-use crate::scenarios::scenario::Scenario;
+use crate::scenarios::scenario::RecipeScenario;
 
 /// Time allowed for sessions to expire and containers to be deleted, even on a slow machine.
 const CLEANUP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -22,7 +22,11 @@ pub const LEAK_METRICS: [&str; 3] = [WATCH_COUNT, "ephemerals_count", "global_se
 
 /// Waits until only the znodes that the scenarios expect remain. Returns the unexpected znodes that still exist after
 /// the timeout.
-pub async fn znodes(client: &Client, scenarios: &[Box<dyn Scenario>], actors: usize) -> TestResult<BTreeSet<String>> {
+pub async fn znodes(
+    client: &Client,
+    scenarios: &[Box<dyn RecipeScenario>],
+    actors: usize,
+) -> TestResult<BTreeSet<String>> {
     let patterns = scenarios.iter().flat_map(|scenario| scenario.lasting_paths());
     let expected: Vec<String> =
         scenarios.iter().flat_map(|scenario| scenario.required_paths(actors)).chain(patterns).collect();
@@ -77,7 +81,7 @@ pub async fn ephemerals(client: &Client) -> TestResult<Vec<String>> {
 
 /// Waits until the given `mntr` metrics are 0 on every member. Returns a description of each one that is not 0 after
 /// the timeout.
-pub fn nonzero_metrics(ensemble: &Ensemble, metrics: &[&str]) -> io::Result<Vec<String>> {
+pub fn nonzero_metrics(ensemble: &ProcessEnsemble, metrics: &[&str]) -> io::Result<Vec<String>> {
     let deadline = Instant::now() + CLEANUP_TIMEOUT;
     loop {
         let mut leaked = Vec::new();

@@ -29,10 +29,10 @@ struct ClientProcess {
 }
 
 impl ClientProcesses {
-    /// Starts enough processes to run `first.actors` clients.
-    pub fn start(first: ClientProcessConfig, recipes: Option<String>) -> io::Result<Self> {
-        let actors = first.actors;
-        let mut processes = ClientProcesses { config: first, recipes, all: Vec::new() };
+    /// Starts enough processes to run `config.actors` clients.
+    pub fn start(config: ClientProcessConfig, recipes: Option<String>) -> io::Result<Self> {
+        let actors = config.actors;
+        let mut processes = ClientProcesses { config, recipes, all: Vec::new() };
         for from in (0..actors).step_by(CLIENTS_PER_PROCESS) {
             let numbers = from..actors.min(from + CLIENTS_PER_PROCESS);
             let child = processes.spawn(&numbers)?;

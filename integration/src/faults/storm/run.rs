@@ -13,13 +13,13 @@ use super::client::{CANCEL_FILE, ClientProcessConfig, FINAL_PASS_FILE, FINAL_PAS
 use super::faults::{self, StopFlag};
 use super::leaks;
 use super::processes::ClientProcesses;
-use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
-use crate::harness::software::Software;
-use crate::scenarios::actor::Actor;
-use crate::scenarios::check::{History, Violation};
-use crate::scenarios::history::{Event, HistoryLine, Journal, Reader};
+use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use crate::harness::software::ServerSoftware;
+use crate::scenarios::actor::RecipeActor;
+use crate::scenarios::check::{RecipeHistory, RecipeViolation};
+use crate::scenarios::history::{HistoryEvent, HistoryFileReader, HistoryLine, HistoryRecorder};
 use crate::scenarios::recipes;
-use crate::scenarios::scenario::Scenario;
+use crate::scenarios::scenario::RecipeScenario;
 use crate::{LONG_SESSION, TestResult};
 
 /// Interval between progress lines.
@@ -45,8 +45,8 @@ pub struct StormOptions {
 }
 
 /// Configures three members with short ticks and frequent cleanup of empty containers.
-fn ensemble_builder(software: &Software) -> TestResult<EnsembleBuilder> {
-    let builder = EnsembleBuilder::three(software)?.set("syncLimit", "4").set("initLimit", "20");
+fn ensemble_builder(software: &ServerSoftware) -> TestResult<ProcessEnsembleBuilder> {
+    let builder = ProcessEnsembleBuilder::three(software)?.set("syncLimit", "4").set("initLimit", "20");
     let builder = builder.set("znode.container.checkIntervalMs", "1000").set("extendedTypesEnabled", "true");
     Ok(builder.set("znode.container.maxNeverUsedIntervalMs", "5000"))
 }
@@ -56,16 +56,16 @@ fn ensemble_builder(software: &Software) -> TestResult<EnsembleBuilder> {
 ///
 /// # Errors
 /// Fails if a member or client process cannot be started or does not recover.
-pub fn run(software: &Software, options: &StormOptions) -> TestResult<bool> {
+pub fn run(software: &ServerSoftware, options: &StormOptions) -> TestResult<bool> {
     let scenarios = recipes::named(options.recipes.as_deref())?;
     let mut ensemble = ensemble_builder(software)?.start()?;
     let folder = tempfile::Builder::new().prefix("menagerie-storm-").tempdir()?;
-    let journal = Journal::open(folder.path(), "storm", 0)?;
+    let journal = HistoryRecorder::open(folder.path(), "storm", 0)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let (hosts, actors) = (ensemble.connect_string(), options.clients);
     runtime.block_on(prepare(&hosts, &scenarios, actors))?;
 
-    let first = ClientProcessConfig {
+    let config = ClientProcessConfig {
         hosts: hosts.clone(),
         folder: folder.path().to_owned(),
         process: 0,
@@ -73,8 +73,8 @@ pub fn run(software: &Software, options: &StormOptions) -> TestResult<bool> {
         actors,
         seed: options.seed,
     };
-    let mut processes = ClientProcesses::start(first, options.recipes.clone())?;
-    let mut progress = Progress::new(Reader::open(folder.path())?);
+    let mut processes = ClientProcesses::start(config, options.recipes.clone())?;
+    let mut progress = ProgressTracker::new(HistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
     println!("faults stopped; waiting for {actors} clients to finish");
@@ -101,7 +101,7 @@ pub fn run(software: &Software, options: &StormOptions) -> TestResult<bool> {
 }
 
 /// Creates the znodes that the scenarios require.
-pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn Scenario>], actors: usize) -> TestResult {
+pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn RecipeScenario>], actors: usize) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     for path in scenarios.iter().flat_map(|scenario| scenario.required_paths(actors)) {
         client.create(&path, "", CreateMode::Persistent).await?;
@@ -112,10 +112,10 @@ pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn Scenario>], actors
 /// Injects member and client faults concurrently for `options.time`, and prints progress.
 fn inject_faults(
     options: &StormOptions,
-    ensemble: &mut Ensemble,
+    ensemble: &mut ProcessEnsemble,
     processes: &mut ClientProcesses,
-    journal: &Journal,
-    progress: &mut Progress,
+    journal: &HistoryRecorder,
+    progress: &mut ProgressTracker,
 ) -> TestResult {
     let (stop, mut rng) = (StopFlag::default(), fastrand::Rng::with_seed(options.seed));
     let (for_members, for_clients) = (rng.fork(), rng.fork());
@@ -141,7 +141,7 @@ fn inject_faults(
 
 /// Checks that no ephemeral znodes or watches remain after the clients have dropped all calls and guards but kept their
 /// sessions. Returns a description of each leak.
-async fn check_live_session_leaks(hosts: &str, ensemble: &Ensemble) -> TestResult<Vec<String>> {
+async fn check_live_session_leaks(hosts: &str, ensemble: &ProcessEnsemble) -> TestResult<Vec<String>> {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     let leaked = leaks::ephemerals(&client).await?.into_iter().take(MAX_REPORTED);
     client.close().await?;
@@ -152,13 +152,13 @@ async fn check_live_session_leaks(hosts: &str, ensemble: &Ensemble) -> TestResul
 /// Runs each scenario's final cleanup, then checks for leaked znodes. Returns a description of each problem.
 async fn finish_scenarios(
     hosts: &str,
-    scenarios: &[Box<dyn Scenario>],
+    scenarios: &[Box<dyn RecipeScenario>],
     actors: usize,
-    journal: &Journal,
+    journal: &HistoryRecorder,
 ) -> TestResult<Vec<String>> {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     let journal = journal.for_client("last".to_owned());
-    let mut actor = Actor::new(actors, actors, client, journal, fastrand::Rng::with_seed(0));
+    let mut actor = RecipeActor::new(actors, actors, client, journal, fastrand::Rng::with_seed(0));
     actor.is_settling = true;
     actor.client.sync("/").await?;
     let mut problems = Vec::new();
@@ -178,15 +178,15 @@ async fn finish_scenarios(
     Ok(problems)
 }
 
-/// The part of the history that has been read so far.
-struct Progress {
-    reader: Reader,
-    history: History,
+/// Reads the history file while the test runs, and reports the clients' progress.
+struct ProgressTracker {
+    reader: HistoryFileReader,
+    history: RecipeHistory,
 }
 
-impl Progress {
-    fn new(reader: Reader) -> Self {
-        Progress { reader, history: History::default() }
+impl ProgressTracker {
+    fn new(reader: HistoryFileReader) -> Self {
+        ProgressTracker { reader, history: RecipeHistory::default() }
     }
 
     fn read(&mut self) -> std::io::Result<()> {
@@ -195,15 +195,16 @@ impl Progress {
     }
 
     fn print(&self, elapsed: Duration) {
-        let count = |wanted: fn(&Event) -> bool| self.history.lines.iter().filter(|line| wanted(&line.event)).count();
+        let count =
+            |wanted: fn(&HistoryEvent) -> bool| self.history.lines.iter().filter(|line| wanted(&line.event)).count();
         println!(
             "{:>4} s: {} uses, {} actions done, {} holds, {} faults, {} errors",
             elapsed.as_secs(),
-            count(|event| *event == Event::StepStarted),
-            count(|event| matches!(event, Event::Done { .. })),
-            count(|event| matches!(event, Event::Held { .. })),
-            count(|event| matches!(event, Event::Note(_) | Event::Paused)),
-            count(|event| matches!(event, Event::Violation(_))),
+            count(|event| *event == HistoryEvent::StepStarted),
+            count(|event| matches!(event, HistoryEvent::Done { .. })),
+            count(|event| matches!(event, HistoryEvent::Held { .. })),
+            count(|event| matches!(event, HistoryEvent::Note(_) | HistoryEvent::Paused)),
+            count(|event| matches!(event, HistoryEvent::Violation(_))),
         );
     }
 
@@ -211,26 +212,26 @@ impl Progress {
     fn stuck(&self) -> Vec<String> {
         let mut last: BTreeMap<&str, &HistoryLine> = BTreeMap::new();
         for line in self.history.lines.iter().filter(|line| line.client.ends_with(FINAL_PASS_SUFFIX)) {
-            if matches!(line.event, Event::StepStarted | Event::Note(_)) {
+            if matches!(line.event, HistoryEvent::StepStarted | HistoryEvent::Note(_)) {
                 last.insert(&line.client, line);
             }
         }
-        let stuck = last.values().filter(|line| line.event == Event::StepStarted);
+        let stuck = last.values().filter(|line| line.event == HistoryEvent::StepStarted);
         stuck.map(|line| format!("{} is stuck in the final pass, in {}", line.client, line.subject)).collect()
     }
 }
 
 /// Checks the history and prints the report. Returns true if there are no violations and no other problems.
-fn report(scenarios: &[Box<dyn Scenario>], history: &History, mut problems: Vec<String>) -> bool {
+fn report(scenarios: &[Box<dyn RecipeScenario>], history: &RecipeHistory, mut problems: Vec<String>) -> bool {
     for line in &history.lines {
-        if let Event::Violation(error) = &line.event {
+        if let HistoryEvent::Violation(error) = &line.event {
             problems.push(format!("{} of {} at {}: {error}", line.subject, line.client, line.at));
         }
     }
     println!("\n{:<16} {:>8} {:>8}   invariants", "recipe", "uses", "done");
-    let mut violations: Vec<Violation> = Vec::new();
+    let mut violations: Vec<RecipeViolation> = Vec::new();
     for scenario in scenarios {
-        let uses = history.about(scenario.name()).filter(|line| line.event == Event::StepStarted).count();
+        let uses = history.about(scenario.name()).filter(|line| line.event == HistoryEvent::StepStarted).count();
         match scenario.check(history) {
             Ok(done) => println!("{:<16} {uses:>8} {done:>8}   ok", scenario.name()),
             Err(error) => {

@@ -18,12 +18,12 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that measures write latency in the background.
 #[derive(Debug)]
 pub struct CanaryClient {
-    shared: Arc<Shared>,
+    shared: Arc<CanaryState>,
     task: JoinHandle<TestResult>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct CanaryState {
     stop: AtomicBool,
     stats: Mutex<CanaryStats>,
 }
@@ -39,7 +39,7 @@ pub struct CanaryStats {
     pending_since: Option<Instant>,
 }
 
-impl Shared {
+impl CanaryState {
     fn stats(&self) -> MutexGuard<'_, CanaryStats> {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -51,7 +51,7 @@ impl CanaryClient {
         let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
         let path = format!("/{name}");
         client.create(&path, "", CreateMode::Persistent).await?;
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(CanaryState::default());
         let task = tokio::spawn(write(client, path, Arc::clone(&shared)));
         Ok(CanaryClient { shared, task })
     }
@@ -70,7 +70,7 @@ impl CanaryClient {
     }
 }
 
-async fn write(client: Client, path: String, shared: Arc<Shared>) -> TestResult {
+async fn write(client: Client, path: String, shared: Arc<CanaryState>) -> TestResult {
     while !shared.stop.load(Ordering::Relaxed) {
         let pending_since = Instant::now();
         shared.stats().pending_since = Some(pending_since);

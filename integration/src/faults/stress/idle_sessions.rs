@@ -1,5 +1,6 @@
 //! Holds thousands of idle sessions, each with a few ephemeral znodes. The sessions live in child processes, because
-//! one process may not have that many sockets, and because killing a process drops all its connections at once.
+//! the file descriptor limit caps the sockets per process, and because killing a process drops all its connections at
+//! once.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -13,9 +14,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::TestResult;
-use crate::harness::ensemble::{Ensemble, Member, WAIT_TIMEOUT};
+use crate::harness::ensemble::{MemberProcess, ProcessEnsemble, WAIT_TIMEOUT};
 use crate::harness::process::KillOnDrop;
-use crate::harness::raw::{AsyncSession, Empty, RawConnection, create_request};
+use crate::harness::raw::{AsyncRawSession, EmptyBody, RawConnection, create_request};
 
 /// Maximum number of sessions per process. Each needs a socket, and many systems limit a process to about 20,000.
 const SESSIONS_PER_PROCESS: usize = 5_000;
@@ -38,7 +39,7 @@ pub struct IdleSessionSpec {
 
 /// The arguments of `harness hold-sessions`.
 #[derive(Debug, clap::Args)]
-pub struct HoldArgs {
+pub struct HoldSessionsArgs {
     #[command(flatten)]
     sessions: IdleSessionSpec,
     servers: Vec<SocketAddr>,
@@ -46,10 +47,10 @@ pub struct HoldArgs {
 
 /// Child processes that hold idle sessions. They are killed on drop.
 #[derive(Debug)]
-pub struct IdleSessions(Vec<SessionProcess>);
+pub struct IdleSessions(Vec<SessionHolderProcess>);
 
 #[derive(Debug)]
-struct SessionProcess {
+struct SessionHolderProcess {
     child: KillOnDrop,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
@@ -57,12 +58,12 @@ struct SessionProcess {
 
 impl IdleSessions {
     /// Opens the sessions, spread evenly over the members. Blocks until every session has created its znodes.
-    pub fn open(sessions: IdleSessionSpec, ensemble: &Ensemble) -> io::Result<Self> {
-        let servers: Vec<String> = ensemble.members().iter().map(Member::connect_string).collect();
+    pub fn open(sessions: IdleSessionSpec, ensemble: &ProcessEnsemble) -> io::Result<Self> {
+        let servers: Vec<String> = ensemble.members().iter().map(MemberProcess::connect_string).collect();
         let mut connection = RawConnection::connect(ensemble.members()[0].spec().client_address(), WAIT_TIMEOUT)?;
         connection.open_session(sessions.timeout_ms)?;
         connection.request(1, OpCode::Create, &create_request(PARENT, ""))?;
-        connection.request(2, OpCode::CloseSession, &Empty)?;
+        connection.request(2, OpCode::CloseSession, &EmptyBody)?;
         let (mut processes, mut remaining) = (Vec::new(), sessions.count);
         while remaining > 0 {
             let count = remaining.min(SESSIONS_PER_PROCESS);
@@ -75,7 +76,7 @@ impl IdleSessions {
             let piped = child.stdin.take().zip(child.stdout.take());
             let (stdin, stdout) =
                 piped.ok_or_else(|| io::Error::other("the child process has no stdin or stdout pipe"))?;
-            processes.push(SessionProcess { child: KillOnDrop(child), stdin, stdout: BufReader::new(stdout) });
+            processes.push(SessionHolderProcess { child: KillOnDrop(child), stdin, stdout: BufReader::new(stdout) });
         }
         let mut processes = IdleSessions(processes);
         processes.expect_from_all("open")?;
@@ -113,7 +114,7 @@ impl IdleSessions {
     }
 }
 
-impl SessionProcess {
+impl SessionHolderProcess {
     fn read_line(&mut self) -> io::Result<String> {
         let mut line = String::new();
         self.stdout.read_line(&mut line)?;
@@ -122,8 +123,8 @@ impl SessionProcess {
 }
 
 /// The body of a session-holding process: opens the sessions, then executes the commands on standard input.
-pub async fn hold(args: HoldArgs) -> TestResult {
-    let HoldArgs { sessions: IdleSessionSpec { count, each, timeout_ms }, servers } = args;
+pub async fn hold(args: HoldSessionsArgs) -> TestResult {
+    let HoldSessionsArgs { sessions: IdleSessionSpec { count, each, timeout_ms }, servers } = args;
     let permits = Arc::new(Semaphore::new(CONCURRENT_OPENS));
     let (close, closed) = watch::channel(false);
     let mut opening = JoinSet::new();
@@ -160,8 +161,8 @@ pub async fn hold(args: HoldArgs) -> TestResult {
 }
 
 /// Opens a session and creates `znodes` ephemeral znodes under [`PARENT`].
-async fn open_session(server: SocketAddr, timeout_ms: i32, znodes: usize) -> TestResult<AsyncSession> {
-    let mut session = AsyncSession::open(server, timeout_ms).await?;
+async fn open_session(server: SocketAddr, timeout_ms: i32, znodes: usize) -> TestResult<AsyncRawSession> {
+    let mut session = AsyncRawSession::open(server, timeout_ms).await?;
     for number in 0..znodes {
         let mut request = create_request(&format!("{PARENT}/{:x}-{number}", session.id), "");
         request.flags = CreateMode::Ephemeral.flags();
@@ -174,16 +175,16 @@ async fn open_session(server: SocketAddr, timeout_ms: i32, znodes: usize) -> Tes
 }
 
 /// Pings until `close` changes, then closes the session.
-async fn keep_alive(mut session: AsyncSession, mut close: watch::Receiver<bool>, interval: Duration) -> TestResult {
+async fn keep_alive(mut session: AsyncRawSession, mut close: watch::Receiver<bool>, interval: Duration) -> TestResult {
     while tokio::time::timeout(interval, close.changed()).await.ok().transpose()?.is_none() {
-        session.send(xid::PING, OpCode::Ping, &Empty).await?;
+        session.send(xid::PING, OpCode::Ping, &EmptyBody).await?;
         expect_success(&mut session).await?;
     }
-    session.send(0, OpCode::CloseSession, &Empty).await?;
+    session.send(0, OpCode::CloseSession, &EmptyBody).await?;
     expect_success(&mut session).await
 }
 
-async fn expect_success(session: &mut AsyncSession) -> TestResult {
+async fn expect_success(session: &mut AsyncRawSession) -> TestResult {
     let header = session.receive_header().await?;
     if header.err == 0 { Ok(()) } else { Err(format!("request failed: {header:?}").into()) }
 }

@@ -12,7 +12,7 @@ use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
 use super::{StressReport, StressTarget};
-use crate::harness::ensemble::{Ensemble, Member};
+use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
 use crate::{LONG_SESSION, TestResult};
 
@@ -24,7 +24,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 /// The messages that a Menagerie leader logs when it loses a learner.
 const LEARNER_LOST_MESSAGES: [&str; 2] = ["learner connection closed", "disconnecting learner"];
 
-/// The scenario's options.
+/// The options of the large-writes scenario.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct LargeWritesOptions {
     /// The number of clients
@@ -38,8 +38,8 @@ pub struct LargeWritesOptions {
     bytes: usize,
 }
 
-/// The measurements of one run.
-struct Measurements {
+/// The measurements of one run of the large-writes scenario.
+struct LargeWritesStats {
     acknowledged: usize,
     elapsed: Duration,
     /// Peak resident memory of each member, in MiB.
@@ -48,13 +48,14 @@ struct Measurements {
     learners_lost: usize,
 }
 
-impl Measurements {
+impl LargeWritesStats {
     fn per_second(&self) -> f64 {
         self.acknowledged as f64 / self.elapsed.as_secs_f64()
     }
 }
 
-/// Runs the scenario.
+/// Runs the large-writes scenario, and reports lost writes, lost learners, leader changes and peak memory. Fails for
+/// ZooKeeper, which lacks the limits under test.
 pub async fn run(target: &StressTarget, options: &LargeWritesOptions) -> TestResult<StressReport> {
     if target.is_zookeeper() {
         return Err("large-writes tests limits that only Menagerie has; run it without --zookeeper".into());
@@ -71,7 +72,7 @@ pub async fn run(target: &StressTarget, options: &LargeWritesOptions) -> TestRes
     Ok(report)
 }
 
-async fn measure(target: &StressTarget, options: &LargeWritesOptions) -> TestResult<Measurements> {
+async fn measure(target: &StressTarget, options: &LargeWritesOptions) -> TestResult<LargeWritesStats> {
     let ensemble = target.ensemble()?;
     let first = ensemble.connect().await?;
     first.create("/large", "", CreateMode::Persistent).await?;
@@ -83,7 +84,8 @@ async fn measure(target: &StressTarget, options: &LargeWritesOptions) -> TestRes
         clients.push((client, path));
     }
     let start_epoch = tokio::task::block_in_place(|| ensemble.latest_epoch());
-    let (stop, pids) = (Arc::new(AtomicBool::new(false)), ensemble.members().iter().filter_map(Member::pid).collect());
+    let (stop, pids) =
+        (Arc::new(AtomicBool::new(false)), ensemble.members().iter().filter_map(MemberProcess::pid).collect());
     let sampler = thread::spawn({
         let stop = Arc::clone(&stop);
         move || sample_peak_memory(pids, &stop)
@@ -106,11 +108,11 @@ async fn measure(target: &StressTarget, options: &LargeWritesOptions) -> TestRes
     stop.store(true, Ordering::Relaxed);
     let memory = sampler.join().map_err(|_| "the memory sampling thread panicked")?;
     let leader_changes = tokio::task::block_in_place(|| ensemble.latest_epoch()) - start_epoch;
-    Ok(Measurements { acknowledged, elapsed, memory, leader_changes, learners_lost: learners_lost(&ensemble) })
+    Ok(LargeWritesStats { acknowledged, elapsed, memory, leader_changes, learners_lost: learners_lost(&ensemble) })
 }
 
-fn learners_lost(ensemble: &Ensemble) -> usize {
-    let lost = |member: &Member| {
+fn learners_lost(ensemble: &ProcessEnsemble) -> usize {
+    let lost = |member: &MemberProcess| {
         member.log().lines().filter(|line| LEARNER_LOST_MESSAGES.iter().any(|lost| line.contains(lost))).count()
     };
     ensemble.members().iter().map(lost).sum()

@@ -2,7 +2,7 @@
 //! Properties that must hold on any machine are covered by tests that do not depend on timing.
 //!
 //! Each scenario is a module and a variant of [`StressScenario`]. It starts its ensemble with
-//! [`StressTarget::ensemble`], applies its load or fault, and returns a [`StressReport`].
+//! [`StressTarget::ensemble`] or `StressTarget::builder`, applies its load or fault, and returns a [`StressReport`].
 
 pub mod canary;
 pub mod disk;
@@ -18,8 +18,8 @@ pub mod stuck_disk;
 use std::io;
 
 use crate::TestResult;
-use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
-use crate::harness::software::Software;
+use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use crate::harness::software::ServerSoftware;
 
 pub use report::StressReport;
 
@@ -27,13 +27,13 @@ pub use report::StressReport;
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum StressScenario {
     /// Many sessions with ephemeral znodes end at once
-    Sessions(sessions::SessionsOptions),
+    Sessions(sessions::SessionsStressOptions),
     /// One client tries to exhaust the servers' memory, then disconnects
-    Memory(memory::MemoryOptions),
+    Memory(memory::MemoryStressOptions),
     /// All disks hang for longer than the session timeout while 300 clients write and ping (needs root)
     SlowSync,
     /// The leader is paused for longer than the session timeout while clients ping
-    Pause(pause::PauseOptions),
+    Pause(pause::LeaderPauseOptions),
     /// Many clients write large values at once (Menagerie only)
     LargeWrites(large_writes::LargeWritesOptions),
     /// The leader's disk hangs for 25 s (needs root)
@@ -42,21 +42,21 @@ pub enum StressScenario {
 
 /// The server software under test. Menagerie runs with jemalloc, as in the book's systemd unit.
 #[derive(Clone, Debug)]
-pub struct StressTarget(pub Software);
+pub struct StressTarget(pub ServerSoftware);
 
 impl StressTarget {
     /// Returns true if the software under test is ZooKeeper.
     pub fn is_zookeeper(&self) -> bool {
-        matches!(self.0, Software::ZooKeeper(_))
+        matches!(self.0, ServerSoftware::ZooKeeper(_))
     }
 
     /// Returns a builder for three members with the tick settings of ZooKeeper's sample configuration.
-    pub fn builder(&self) -> io::Result<EnsembleBuilder> {
-        Ok(EnsembleBuilder::three(&self.0)?.default_ticks())
+    pub fn builder(&self) -> io::Result<ProcessEnsembleBuilder> {
+        Ok(ProcessEnsembleBuilder::three(&self.0)?.default_ticks())
     }
 
     /// Starts three members and waits until they serve.
-    pub fn ensemble(&self) -> io::Result<Ensemble> {
+    pub fn ensemble(&self) -> io::Result<ProcessEnsemble> {
         tokio::task::block_in_place(|| self.builder()?.start())
     }
 }

@@ -14,9 +14,9 @@ const SESSION_TIMEOUT_MS: i32 = 6_000;
 /// Time to wait after the pause, so that the clients of any expired sessions have been disconnected.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-/// The scenario's options.
+/// The options of the leader pause scenario.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct PauseOptions {
+pub struct LeaderPauseOptions {
     /// The number of sessions
     #[arg(long, default_value_t = 300)]
     sessions: usize,
@@ -25,8 +25,8 @@ pub struct PauseOptions {
     ms: u64,
 }
 
-/// Runs the scenario.
-pub fn run(target: &StressTarget, options: &PauseOptions) -> TestResult<StressReport> {
+/// Pauses and resumes the leader, and reports the lost sessions and the leader changes.
+pub fn run(target: &StressTarget, options: &LeaderPauseOptions) -> TestResult<StressReport> {
     let pause = Duration::from_millis(options.ms);
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: 1, timeout_ms: SESSION_TIMEOUT_MS };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// One measurement in the table.
 #[derive(Clone, Debug)]
-struct Row {
+struct StressReportRow {
     label: String,
     value: String,
     /// The target, if there is one, and whether it was met.
@@ -17,7 +17,7 @@ struct Row {
 #[derive(Clone, Debug, Default)]
 pub struct StressReport {
     title: String,
-    rows: Vec<Row>,
+    rows: Vec<StressReportRow>,
 }
 
 impl StressReport {
@@ -28,12 +28,16 @@ impl StressReport {
 
     /// Adds a measurement that has no target.
     pub fn record(&mut self, label: impl Into<String>, value: impl Display) {
-        self.add(Row { label: label.into(), value: value.to_string(), target: None });
+        self.add(StressReportRow { label: label.into(), value: value.to_string(), target: None });
     }
 
     /// Adds a measurement and its target.
     pub fn check(&mut self, label: impl Into<String>, value: impl Display, target: impl Display, met: bool) {
-        self.add(Row { label: label.into(), value: value.to_string(), target: Some((target.to_string(), met)) });
+        self.add(StressReportRow {
+            label: label.into(),
+            value: value.to_string(),
+            target: Some((target.to_string(), met)),
+        });
     }
 
     /// Adds a duration that must be shorter than `limit`. `None` means that the operation never completed.
@@ -43,7 +47,7 @@ impl StressReport {
         self.check(label, text, format_args!("< {} s", limit.as_secs_f64()), met);
     }
 
-    fn add(&mut self, row: Row) {
+    fn add(&mut self, row: StressReportRow) {
         eprintln!("{row}");
         self.rows.push(row);
     }
@@ -61,9 +65,9 @@ impl Display for StressReport {
     }
 }
 
-impl Display for Row {
+impl Display for StressReportRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Row { label, value, target } = self;
+        let StressReportRow { label, value, target } = self;
         write!(f, "  {label:<48} {value:>14}")?;
         if let Some((target, met)) = target {
             write!(f, "   target: {target}{}", if *met { "" } else { ": MISSED" })?;

@@ -8,7 +8,7 @@ use super::canary::CanaryClient;
 use super::idle_sessions::{IdleSessionSpec, IdleSessions};
 use super::{StressReport, StressTarget};
 use crate::TestResult;
-use crate::harness::ensemble::Ensemble;
+use crate::harness::ensemble::ProcessEnsemble;
 
 /// The session timeout that the clients request. A leader change restarts the timeout, which can double the time to
 /// expiry.
@@ -19,9 +19,9 @@ const MAX_WRITE_LATENCY: Duration = Duration::from_secs(1);
 const CLEANUP_TIMEOUT: Duration = Duration::from_mins(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The scenario's options.
+/// The options of the scenario in which many sessions end at once.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct SessionsOptions {
+pub struct SessionsStressOptions {
     /// The number of sessions
     #[arg(long, default_value_t = 20_000)]
     sessions: usize,
@@ -36,8 +36,9 @@ pub struct SessionsOptions {
     close: bool,
 }
 
-/// Runs the scenario.
-pub async fn run(target: &StressTarget, options: &SessionsOptions) -> TestResult<StressReport> {
+/// Ends all sessions at once, and reports how long the deletion of their ephemeral znodes takes and how much it delays
+/// another client's writes.
+pub async fn run(target: &StressTarget, options: &SessionsStressOptions) -> TestResult<StressReport> {
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: options.each, timeout_ms: SESSION_TIMEOUT_MS };
     let idle_sessions = tokio::task::block_in_place(|| IdleSessions::open(sessions, &ensemble))?;
@@ -74,13 +75,13 @@ pub async fn run(target: &StressTarget, options: &SessionsOptions) -> TestResult
 }
 
 /// Returns the longest event-loop iteration of any running member, in milliseconds. ZooKeeper has no such metric.
-fn longest_iteration_ms(ensemble: &Ensemble) -> Option<u64> {
-    ensemble.running().filter_map(|member| member.metric("menagerie_longest_turn_ms").ok()??.parse().ok()).max()
+fn longest_iteration_ms(ensemble: &ProcessEnsemble) -> Option<u64> {
+    ensemble.running().filter_map(|member| member.metric("menagerie_max_iteration_ms").ok()??.parse().ok()).max()
 }
 
 /// Polls the running members until none has an ephemeral znode. Returns the time elapsed since `since`, or `None` on
 /// timeout.
-fn wait_until_gone(ensemble: &Ensemble, since: Instant) -> Option<Duration> {
+fn wait_until_gone(ensemble: &ProcessEnsemble, since: Instant) -> Option<Duration> {
     while since.elapsed() < CLEANUP_TIMEOUT {
         if ensemble.running().all(|member| matches!(member.metric("ephemerals_count"), Ok(Some(count)) if count == "0"))
         {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::disk::FreezableDisk;
 use super::{StressReport, StressTarget};
 use crate::TestResult;
-use crate::harness::raw::{AsyncSession, Empty};
+use crate::harness::raw::{AsyncRawSession, EmptyBody};
 
 const SESSIONS: usize = 300;
 /// The session timeout that the clients request. It is shorter than the disk hang.
@@ -25,7 +25,8 @@ const WRITES_PER_SESSION: i32 = 5;
 /// Time to wait after the hang, so that any session expiry takes effect.
 const SETTLE_TIME: Duration = Duration::from_secs(12);
 
-/// Runs the scenario.
+/// Freezes the disk that holds all members' transaction logs, and reports the lost sessions and the longest gap between
+/// replies.
 pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
     let disk = FreezableDisk::new()?;
     let mut builder = target.builder()?;
@@ -40,7 +41,7 @@ pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
     let (end_sender, end) = watch::channel(false);
     let mut sessions = JoinSet::new();
     for server in servers.iter().copied().cycle().take(SESSIONS) {
-        let session = AsyncSession::open(server, SESSION_TIMEOUT_MS).await?;
+        let session = AsyncRawSession::open(server, SESSION_TIMEOUT_MS).await?;
         sessions.spawn(run_session(session, hang.clone(), end.clone()));
     }
     let began = Instant::now();
@@ -68,7 +69,7 @@ pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
 /// Pings regularly and sends writes when the disks hang. Returns the longest gap between replies, or an error if the
 /// connection closes before `end` changes.
 async fn run_session(
-    mut session: AsyncSession,
+    mut session: AsyncRawSession,
     mut hang: watch::Receiver<bool>,
     mut end: watch::Receiver<bool>,
 ) -> TestResult<Duration> {
@@ -88,7 +89,7 @@ async fn run_session(
                 }
             }
             () = tokio::time::sleep_until(ping_at) => {
-                session.send(xid::PING, OpCode::Ping, &Empty).await?;
+                session.send(xid::PING, OpCode::Ping, &EmptyBody).await?;
                 ping_at += PING_INTERVAL;
             }
             changed = end.changed() => {

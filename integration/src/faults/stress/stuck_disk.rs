@@ -14,9 +14,9 @@ use tokio::task::JoinSet;
 use super::disk::FreezableDisk;
 use super::{StressReport, StressTarget};
 use crate::TestResult;
-use crate::harness::ensemble::{Ensemble, Member};
+use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
-use crate::harness::writer::Writers;
+use crate::harness::writer::WriterGroup;
 
 /// Number of clients whose acknowledged writes are verified.
 const WRITERS: usize = 4;
@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// An ensemble whose members each have a separate disk for the transaction log. The ensemble is declared first, so that
 /// it stops before the disks are unmounted.
 struct EnsembleWithDisks {
-    ensemble: Ensemble,
+    ensemble: ProcessEnsemble,
     disks: Vec<FreezableDisk>,
 }
 
@@ -51,15 +51,15 @@ impl EnsembleWithDisks {
     }
 
     /// Freezes the leader's disk, and measures the time to a new leader and the old leader's memory.
-    fn freeze_leader(&mut self) -> std::io::Result<Measurements> {
+    fn freeze_leader(&mut self) -> std::io::Result<StuckDiskStats> {
         let leader = self.ensemble.wait_for_leader()?;
         let at = self.ensemble.ids().iter().position(|id| *id == leader).unwrap_or(0);
         let pid = self.ensemble.member(leader).pid().unwrap_or(0);
         let initial_mib = process::rss_kib(pid)? / 1024;
         let frozen = self.disks[at].freeze(2 * HANG_DURATION)?;
         let (began, mut measured) =
-            (Instant::now(), Measurements { failover_time: None, initial_mib, peak_mib: initial_mib });
-        let others: Vec<&Member> = self.ensemble.members().iter().filter(|it| it.spec().id != leader).collect();
+            (Instant::now(), StuckDiskStats { failover_time: None, initial_mib, peak_mib: initial_mib });
+        let others: Vec<&MemberProcess> = self.ensemble.members().iter().filter(|it| it.spec().id != leader).collect();
         while began.elapsed() < HANG_DURATION {
             measured.peak_mib = measured.peak_mib.max(process::rss_kib(pid)? / 1024);
             if measured.failover_time.is_none() && others.iter().any(|member| member.is_leader()) {
@@ -73,14 +73,15 @@ impl EnsembleWithDisks {
     }
 }
 
-struct Measurements {
+struct StuckDiskStats {
     failover_time: Option<Duration>,
     /// The old leader's resident memory before the hang and at its peak, in MiB.
     initial_mib: u64,
     peak_mib: u64,
 }
 
-/// Runs the scenario.
+/// Freezes the leader's disk under load, and reports the failover time, consistency violations and the old leader's
+/// memory growth.
 pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
     let mut cluster = tokio::task::block_in_place(|| EnsembleWithDisks::start(target))?;
     let (hosts, stop) = (cluster.ensemble.connect_string(), Arc::new(AtomicBool::new(false)));
@@ -89,7 +90,7 @@ pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
         let client = Client::builder().hosts(&*hosts).session_timeout(crate::LONG_SESSION).connect().await?;
         load_clients.spawn(generate_load(client, format!("/pump-{number}"), Arc::clone(&stop)));
     }
-    let mut writers = Writers::connect(&hosts, WRITERS).await?;
+    let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
     writers.start_round().await?;
     tokio::time::sleep(WARM_UP).await;
     let measured = tokio::task::block_in_place(|| cluster.freeze_leader())?;

@@ -3,28 +3,28 @@
 use std::io;
 
 use super::member_spec::{MemberRole, MemberSpec};
-use super::{Ensemble, Member, network};
-use crate::harness::software::Software;
+use super::{MemberProcess, ProcessEnsemble, network};
+use crate::harness::software::ServerSoftware;
 
 /// A builder for an ensemble of members 1 to N. By default, all members vote and listen on loopback, with
 /// `tickTime=500`, generous limits, all four-letter words enabled and no admin server.
 #[derive(Clone, Debug)]
 #[must_use = "the ensemble does not run until `start` is called"]
-pub struct EnsembleBuilder {
-    pub(super) members: Vec<(Software, MemberSpec)>,
+pub struct ProcessEnsembleBuilder {
+    pub(super) members: Vec<(ServerSoftware, MemberSpec)>,
     /// Settings for one member, or for all if the id is `None`. The last value of a key wins.
     settings: Vec<(Option<i64>, String, String)>,
     dynamic: bool,
 }
 
-impl EnsembleBuilder {
+impl ProcessEnsembleBuilder {
     /// Returns a builder with one member for each element of `software_list`.
-    pub fn new(software_list: &[Software]) -> io::Result<Self> {
+    pub fn new(software_list: &[ServerSoftware]) -> io::Result<Self> {
         let mut members = Vec::new();
         for (software, id) in software_list.iter().zip(1..) {
             members.push((software.clone(), MemberSpec::on_loopback(id)?));
         }
-        let builder = EnsembleBuilder { members, settings: Vec::new(), dynamic: false };
+        let builder = ProcessEnsembleBuilder { members, settings: Vec::new(), dynamic: false };
         Ok(builder.set_all(&[
             ("tickTime", "500"),
             ("initLimit", "60"),
@@ -37,7 +37,7 @@ impl EnsembleBuilder {
     }
 
     /// Returns a builder for three members that run `software`.
-    pub fn three(software: &Software) -> io::Result<Self> {
+    pub fn three(software: &ServerSoftware) -> io::Result<Self> {
         Self::new(&vec![software.clone(); 3])
     }
 
@@ -76,7 +76,7 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Puts each member into its namespace of the [`network::Network`] with this prefix.
+    /// Puts each member into its namespace of the [`network::NamespaceNetwork`] with this prefix.
     pub fn in_network(mut self, prefix: &str) -> Self {
         for ((_, spec), member) in self.members.iter_mut().zip(1..) {
             spec.host = network::address(member).into();
@@ -93,7 +93,7 @@ impl EnsembleBuilder {
     }
 
     /// Starts all members, and waits until they serve and have elected a leader.
-    pub fn start(self) -> io::Result<Ensemble> {
+    pub fn start(self) -> io::Result<ProcessEnsemble> {
         let mut ensemble = self.prepare()?;
         ensemble.start_all()?;
         ensemble.wait_until_all_serve()?;
@@ -101,14 +101,14 @@ impl EnsembleBuilder {
     }
 
     /// Creates the members' directories and configuration files without starting them.
-    pub fn prepare(self) -> io::Result<Ensemble> {
+    pub fn prepare(self) -> io::Result<ProcessEnsemble> {
         let home = tempfile::Builder::new().prefix("menagerie-ensemble-").tempdir()?;
         let specs: Vec<MemberSpec> = self.members.iter().map(|(_, spec)| spec.clone()).collect();
         let mut members = Vec::new();
         for (software, spec) in &self.members {
             members.push(self.create_member(home.path(), software.clone(), spec.clone(), &specs)?);
         }
-        Ok(Ensemble { builder: self, home: Some(home), members })
+        Ok(ProcessEnsemble { builder: self, home: Some(home), members })
     }
 
     /// Creates the member described by `spec` in a subdirectory of `parent`. Its configuration lists the members in
@@ -116,10 +116,10 @@ impl EnsembleBuilder {
     pub(super) fn create_member(
         &self,
         parent: &std::path::Path,
-        software: Software,
+        software: ServerSoftware,
         spec: MemberSpec,
         all: &[MemberSpec],
-    ) -> io::Result<Member> {
+    ) -> io::Result<MemberProcess> {
         let home = parent.join(spec.id.to_string());
         let applies = |setting: &&(Option<i64>, String, String)| setting.0.is_none_or(|id| id == spec.id);
         let mut settings: Vec<(&str, &str)> = Vec::new();
@@ -139,7 +139,7 @@ impl EnsembleBuilder {
         if spec.role == MemberRole::Observer {
             lines.push("peerType=observer".to_owned());
         }
-        let member = Member::new(software, spec, home, &(lines.join("\n") + "\n"))?;
+        let member = MemberProcess::new(software, spec, home, &(lines.join("\n") + "\n"))?;
         if self.dynamic {
             let servers: Vec<String> =
                 all.iter().map(|other| format!("server.{}={}\n", other.id, other.dynamic_value())).collect();

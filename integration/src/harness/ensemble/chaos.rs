@@ -7,11 +7,11 @@ use std::{io, thread};
 use menagerie_core::wire::txn::TxnRecord;
 
 use super::logs::CommittedTxns;
-use super::workload::Workload;
-use super::{Ensemble, EnsembleBuilder, network};
+use super::workload::RandomWorkload;
+use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientLog, History, HistorySummary};
-use crate::harness::software::Software;
+use crate::check::{self, ClientLog, HistorySummary, ServiceHistory};
+use crate::harness::software::ServerSoftware;
 
 /// Number of members.
 pub const MEMBERS: u8 = 3;
@@ -42,16 +42,22 @@ const FAULTS: [ChaosFault; 6] = [
     ChaosFault::DropOutbound,
 ];
 
-/// Injects `steps` faults chosen by `seed`. Must run in the hub of the network whose namespace names start with
-/// `prefix`.
+/// Runs the chaos test with `steps` faults chosen by `seed`. This process must run in the hub namespace of the test
+/// network whose namespace names start with `prefix`.
 ///
 /// # Errors
-/// Fails if the ensemble does not recover, or with the first consistency violation found.
-pub fn run(software: &Software, prefix: &str, clients: usize, steps: usize, seed: u64) -> TestResult<HistorySummary> {
+/// Fails if the ensemble does not recover, if too few requests complete, or with the first consistency violation found.
+pub fn run(
+    software: &ServerSoftware,
+    prefix: &str,
+    clients: usize,
+    steps: usize,
+    seed: u64,
+) -> TestResult<HistorySummary> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut ensemble = ensemble_builder(software, prefix)?.start()?;
     let servers = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
-    let workload = Workload::start(clients, servers, 10..50, seed);
+    let workload = RandomWorkload::start(clients, servers, 10..50, seed);
     let mut logs = CommittedTxns::default();
     for step in 1..=steps {
         thread::sleep(Duration::from_millis(rng.u64(300..1_000)));
@@ -84,12 +90,12 @@ pub fn run(software: &Software, prefix: &str, clients: usize, steps: usize, seed
     check_history(clients, committed)
 }
 
-fn ensemble_builder(software: &Software, prefix: &str) -> TestResult<EnsembleBuilder> {
-    let builder = EnsembleBuilder::new(&vec![software.clone(); usize::from(MEMBERS)])?.in_network(prefix);
+fn ensemble_builder(software: &ServerSoftware, prefix: &str) -> TestResult<ProcessEnsembleBuilder> {
+    let builder = ProcessEnsembleBuilder::new(&vec![software.clone(); usize::from(MEMBERS)])?.in_network(prefix);
     Ok(builder.set("syncLimit", "4").set("initLimit", "20"))
 }
 
-fn inject(ensemble: &mut Ensemble, target: i64, fault: ChaosFault) -> io::Result<()> {
+fn inject(ensemble: &mut ProcessEnsemble, target: i64, fault: ChaosFault) -> io::Result<()> {
     let member = u8::try_from(target).map_err(io::Error::other)?;
     let others = (1..=MEMBERS).filter(|other| *other != member);
     match fault {
@@ -102,14 +108,14 @@ fn inject(ensemble: &mut Ensemble, target: i64, fault: ChaosFault) -> io::Result
     }
 }
 
-fn heal(ensemble: &mut Ensemble, target: i64) -> io::Result<()> {
+fn heal(ensemble: &mut ProcessEnsemble, target: i64) -> io::Result<()> {
     network::heal()?;
     ensemble.member(target).resume()?;
     ensemble.start_all()
 }
 
 fn check_history(clients: Vec<ClientLog>, committed: Vec<TxnRecord>) -> TestResult<HistorySummary> {
-    let history = History { clients, committed };
+    let history = ServiceHistory { clients, committed };
     let summary = check::check(&history)?;
     println!("{} transactions, {summary:?}: no violation found", history.committed.len());
     if summary.writes < 100 || summary.reads < 100 {

@@ -3,10 +3,10 @@
 use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::CreateMode;
 
-use super::Ensemble;
+use super::ProcessEnsemble;
 use crate::{LONG_SESSION, TestResult};
 
-impl Ensemble {
+impl ProcessEnsemble {
     /// Connects a client to the ensemble, with a session timeout long enough to survive member restarts.
     ///
     /// # Errors
@@ -15,7 +15,7 @@ impl Ensemble {
         self.connect_to(&self.ids()).await
     }
 
-    /// Like [`Ensemble::connect`], but uses only the members `ids`.
+    /// Like [`ProcessEnsemble::connect`], but uses only the members `ids`.
     pub async fn connect_to(&self, ids: &[i64]) -> Result<Client, Error> {
         Client::builder().hosts(self.connect_string_of(ids)).session_timeout(LONG_SESSION).connect().await
     }

@@ -8,20 +8,20 @@ use menagerie_core::client::Client;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-use super::{Ensemble, EnsembleBuilder};
+use super::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::TestResult;
 use crate::harness::downtime::DowntimeMeter;
-use crate::harness::software::Software;
-use crate::harness::writer::{Writers, expect_no_violations};
+use crate::harness::software::ServerSoftware;
+use crate::harness::writer::{WriterGroup, expect_no_violations};
 
 const WRITERS: usize = 4;
 
 /// A three-member ensemble, and writers whose acknowledged writes are verified after each failover.
 #[derive(Debug)]
 pub struct FailoverTest {
-    /// The members.
-    pub ensemble: Ensemble,
-    writers: Writers,
+    /// The ensemble under test.
+    pub ensemble: ProcessEnsemble,
+    writers: WriterGroup,
     reader: Client,
     meter: Arc<DowntimeMeter>,
 }
@@ -35,16 +35,16 @@ pub struct FailoverRound {
     pub successor: i64,
     /// Time from the kill to the first acknowledgement of a write that was sent after it.
     pub pause: Duration,
-    /// Number of writes acknowledged in this round.
+    /// Number of creates acknowledged in this round.
     pub acknowledged: usize,
 }
 
 impl FailoverTest {
     /// Starts three members with `tickTime=2000`, `initLimit=10` and `syncLimit=5`, and the writers.
-    pub async fn start(software: &Software) -> TestResult<Self> {
-        let ensemble = block_in_place(|| EnsembleBuilder::three(software)?.default_ticks().start())?;
+    pub async fn start(software: &ServerSoftware) -> TestResult<Self> {
+        let ensemble = block_in_place(|| ProcessEnsembleBuilder::three(software)?.default_ticks().start())?;
         let meter = Arc::new(DowntimeMeter::default());
-        let mut writers = Writers::connect(&ensemble.connect_string(), WRITERS).await?;
+        let mut writers = WriterGroup::connect(&ensemble.connect_string(), WRITERS).await?;
         for writer in &mut writers.idle {
             writer.report_to(&meter);
         }

@@ -7,7 +7,7 @@ use menagerie_core::storage::{Disk, LogIterator, RealDisk};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::{Ensemble, Member};
+use super::{MemberProcess, ProcessEnsemble};
 use crate::TestResult;
 
 /// Maximum size of a transaction read from a log, in bytes.
@@ -21,7 +21,7 @@ pub struct CommittedTxns(BTreeMap<Zxid, (i64, TxnRecord)>);
 impl CommittedTxns {
     /// Reads the member's transactions from zxid `from` through `to`. Fails if one differs from another member's
     /// transaction with the same zxid.
-    fn read(&mut self, member: &Member, from: Zxid, to: Zxid) -> TestResult {
+    fn read(&mut self, member: &MemberProcess, from: Zxid, to: Zxid) -> TestResult {
         let (id, disk): (i64, Arc<dyn Disk>) = (member.spec().id, Arc::new(RealDisk));
         let mut entries = LogIterator::from_zxid(&disk, &member.version_dir(), from, MAX_TXN_BYTES)?;
         while let Some(entry) = entries.next_entry()? {
@@ -46,7 +46,7 @@ impl CommittedTxns {
 
     /// Reads the transactions that were applied, and therefore committed, since the last call. Call it regularly: a
     /// member that receives a snapshot deletes its logs.
-    pub fn read_new(&mut self, ensemble: &Ensemble) -> TestResult {
+    pub fn read_new(&mut self, ensemble: &ProcessEnsemble) -> TestResult {
         let from = self.0.keys().next_back().copied().unwrap_or(Zxid::ZERO);
         for member in ensemble.members() {
             if let Some(health) = member.health() {
@@ -63,7 +63,7 @@ impl CommittedTxns {
 
     /// Stops all members, reads their complete logs, and returns all transactions. Fails if there is a gap in the
     /// zxids.
-    pub fn finish(mut self, ensemble: &mut Ensemble) -> TestResult<Vec<TxnRecord>> {
+    pub fn finish(mut self, ensemble: &mut ProcessEnsemble) -> TestResult<Vec<TxnRecord>> {
         for id in ensemble.ids() {
             ensemble.member_mut(id).terminate()?;
             self.read(ensemble.member(id), Zxid::ZERO, Zxid(i64::MAX))?;

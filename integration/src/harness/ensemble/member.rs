@@ -10,24 +10,24 @@ use super::WAIT_TIMEOUT;
 use super::member_spec::MemberSpec;
 use crate::harness::four_letter::{self, ServerHealth};
 use crate::harness::process;
-use crate::harness::software::Software;
+use crate::harness::software::ServerSoftware;
 
 /// Time allowed for a running member to answer a four-letter word.
 const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member of a test ensemble. Its process is killed on drop.
 #[derive(Debug)]
-pub struct Member {
-    software: Software,
+pub struct MemberProcess {
+    software: ServerSoftware,
     spec: MemberSpec,
     home: PathBuf,
-    process: process::Daemon,
+    process: process::RestartableProcess,
 }
 
-impl Member {
+impl MemberProcess {
     /// Creates the directory `home` and writes `zoo.cfg` and `myid`. Does not start the member.
-    pub(super) fn new(software: Software, spec: MemberSpec, home: PathBuf, zoo_cfg: &str) -> io::Result<Self> {
-        let member = Member { software, spec, process: process::Daemon::new(home.clone()), home };
+    pub(super) fn new(software: ServerSoftware, spec: MemberSpec, home: PathBuf, zoo_cfg: &str) -> io::Result<Self> {
+        let member = MemberProcess { software, spec, process: process::RestartableProcess::new(home.clone()), home };
         fs::create_dir_all(member.data_dir())?;
         fs::write(member.data_dir().join("myid"), format!("{}\n", member.spec.id))?;
         fs::write(member.config_path(), zoo_cfg)?;
@@ -40,7 +40,7 @@ impl Member {
     }
 
     /// Returns the software that the member runs, or will run when started.
-    pub fn software(&self) -> &Software {
+    pub fn software(&self) -> &ServerSoftware {
         &self.software
     }
 
@@ -49,7 +49,8 @@ impl Member {
         self.spec.client_address().to_string()
     }
 
-    /// Returns the process id, or `None` if the member is not running.
+    /// Returns the process id, or `None` if the member is stopped. A process that exits by itself keeps its id until
+    /// `try_wait` observes the exit.
     pub fn pid(&self) -> Option<u32> {
         self.process.pid()
     }
@@ -89,7 +90,7 @@ impl Member {
         self.process.log()
     }
 
-    /// Returns the last `lines` lines of [`Member::log`].
+    /// Returns the last `lines` lines of [`MemberProcess::log`].
     pub fn log_tail(&self, lines: usize) -> String {
         self.process.log_tail(lines)
     }
@@ -154,7 +155,7 @@ impl Member {
     }
 
     /// Sets the software to run from the next start on. Stop the member first.
-    pub fn set_software(&mut self, software: Software) {
+    pub fn set_software(&mut self, software: ServerSoftware) {
         self.software = software;
     }
 

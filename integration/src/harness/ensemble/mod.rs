@@ -5,8 +5,8 @@
 //! panicking, the directories are kept and their path is printed.
 //!
 //! ```no_run
-//! # use menagerie_integration::harness::{ensemble::EnsembleBuilder, software::Software};
-//! let mut ensemble = EnsembleBuilder::three(&Software::menagerie()?)?.set("snapCount", "1000").start()?;
+//! # use menagerie_integration::harness::{ensemble::ProcessEnsembleBuilder, software::ServerSoftware};
+//! let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("snapCount", "1000").start()?;
 //! let leader = ensemble.wait_for_leader()?;
 //! ensemble.member_mut(leader).kill9()?;
 //! # Ok::<(), std::io::Error>(())
@@ -30,10 +30,10 @@ use menagerie_core::wire::Zxid;
 use tempfile::TempDir;
 
 use super::four_letter::ServerHealth;
-use super::software::Software;
+use super::software::ServerSoftware;
 
-pub use builder::EnsembleBuilder;
-pub use member::Member;
+pub use builder::ProcessEnsembleBuilder;
+pub use member::MemberProcess;
 pub use member_spec::{MemberRole, MemberSpec};
 
 /// Timeout for conditions that must eventually hold. It is generous because several JVMs may start at once on a loaded
@@ -47,21 +47,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An ensemble of server processes under test.
 #[derive(Debug)]
-pub struct Ensemble {
-    builder: EnsembleBuilder,
+pub struct ProcessEnsemble {
+    builder: ProcessEnsembleBuilder,
     /// The root directory. `Drop` takes it out if the files are to be kept.
     home: Option<TempDir>,
-    members: Vec<Member>,
+    members: Vec<MemberProcess>,
 }
 
-impl Ensemble {
+impl ProcessEnsemble {
     /// Returns all members, ordered by id.
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[MemberProcess] {
         &self.members
     }
 
     /// Returns the members whose process is running, ordered by id.
-    pub fn running(&self) -> impl Iterator<Item = &Member> {
+    pub fn running(&self) -> impl Iterator<Item = &MemberProcess> {
         self.members.iter().filter(|member| member.pid().is_some())
     }
 
@@ -75,7 +75,7 @@ impl Ensemble {
     /// # Panics
     /// Panics if there is no such member.
     #[expect(clippy::expect_used, reason = "an unknown member id is a bug in the test")]
-    pub fn member(&self, id: i64) -> &Member {
+    pub fn member(&self, id: i64) -> &MemberProcess {
         self.members.iter().find(|member| member.spec().id == id).expect("no member has this id")
     }
 
@@ -84,7 +84,7 @@ impl Ensemble {
     /// # Panics
     /// Panics if there is no such member.
     #[expect(clippy::expect_used, reason = "an unknown member id is a bug in the test")]
-    pub fn member_mut(&mut self, id: i64) -> &mut Member {
+    pub fn member_mut(&mut self, id: i64) -> &mut MemberProcess {
         self.members.iter_mut().find(|member| member.spec().id == id).expect("no member has this id")
     }
 
@@ -100,7 +100,7 @@ impl Ensemble {
 
     /// Starts every member that is not running, without waiting for it to serve.
     pub fn start_all(&mut self) -> io::Result<()> {
-        self.members.iter_mut().try_for_each(Member::start)
+        self.members.iter_mut().try_for_each(MemberProcess::start)
     }
 
     /// Starts the members `ids`, without waiting for them to serve.
@@ -122,7 +122,7 @@ impl Ensemble {
 
     /// Adds a member without starting it, and returns its id. Its configuration lists the current members and itself.
     /// It joins the ensemble only after a `reconfig`.
-    pub fn add(&mut self, software: Software, role: MemberRole) -> io::Result<i64> {
+    pub fn add(&mut self, software: ServerSoftware, role: MemberRole) -> io::Result<i64> {
         let id = self.ids().into_iter().max().unwrap_or(0) + 1;
         let spec = MemberSpec { role, ..MemberSpec::on_loopback(id)? };
         let mut all: Vec<MemberSpec> = self.members.iter().map(|member| member.spec().clone()).collect();
@@ -139,7 +139,7 @@ impl Ensemble {
 
     /// Waits until there is a leader, and returns its id.
     pub fn wait_for_leader(&mut self) -> io::Result<i64> {
-        self.wait("no leader was elected", Ensemble::leader)
+        self.wait("no leader was elected", ProcessEnsemble::leader)
     }
 
     /// Waits until there is a leader, and returns the ids of all members with the leader's last.
@@ -158,7 +158,7 @@ impl Ensemble {
 
     /// Returns the highest epoch in any member's last zxid. Members that do not respond are ignored.
     pub fn latest_epoch(&self) -> u32 {
-        self.members.iter().filter_map(Member::health).map(|health| health.zxid.epoch()).max().unwrap_or(0)
+        self.members.iter().filter_map(MemberProcess::health).map(|health| health.zxid.epoch()).max().unwrap_or(0)
     }
 
     /// Waits until every running member serves and one of them leads. Returns the leader's id. Fails if a member exits
@@ -192,14 +192,14 @@ impl Ensemble {
         Ok(zxid)
     }
 
-    /// Like [`Ensemble::wait_until_consistent`], but compares only the latest digest that all members report, and
-    /// ignores the mismatch counters.
+    /// Like [`ProcessEnsemble::wait_until_consistent`], but compares only the latest digest that all members report,
+    /// and ignores the mismatch counters.
     ///
     /// Use it if a member received a snapshot while clients were writing. Such a snapshot is fuzzy: it contains changes
     /// after its zxid, so the digests can differ until replay has caught up.
     pub fn wait_until_latest_digests_match(&mut self) -> io::Result<Zxid> {
         let zxid = self.wait_until_in_sync()?;
-        let histories = self.running().map(Member::digests).collect::<io::Result<Vec<_>>>()?;
+        let histories = self.running().map(MemberProcess::digests).collect::<io::Result<Vec<_>>>()?;
         let mut first = histories.first().into_iter().flatten().rev();
         let at = |zxid: &String| {
             histories.iter().map(|digests| digests.iter().find(|(at, _)| at == zxid)).collect::<Option<Vec<_>>>()
@@ -217,8 +217,9 @@ impl Ensemble {
     pub fn wait_for_new_digests(&mut self) -> io::Result<()> {
         let since = self.members.iter().filter_map(|member| Some(member.health()?.zxid)).max().unwrap_or(Zxid::ZERO);
         self.wait("not all members recorded a new digest", |ensemble| {
-            let last =
-                |member: &Member| member.digests().ok()?.pop().and_then(|(at, _)| i64::from_str_radix(&at, 16).ok());
+            let last = |member: &MemberProcess| {
+                member.digests().ok()?.pop().and_then(|(at, _)| i64::from_str_radix(&at, 16).ok())
+            };
             ensemble.running().all(|member| last(member).is_some_and(|last| last > since.0)).then_some(())
         })
     }
@@ -228,7 +229,8 @@ impl Ensemble {
         self.wait_until_in_sync_with(&|| ())
     }
 
-    /// Like [`Ensemble::wait_until_in_sync`], but calls `on_mismatch` after each poll in which the members differ.
+    /// Like [`ProcessEnsemble::wait_until_in_sync`], but calls `on_mismatch` after each poll in which the members
+    /// differ.
     pub fn wait_until_in_sync_with(&mut self, on_mismatch: &dyn Fn()) -> io::Result<Zxid> {
         self.wait("the members did not converge on the same state", |ensemble| {
             let states: Option<Vec<(Zxid, u64)>> =
@@ -265,7 +267,7 @@ impl Ensemble {
 
     /// Calls `poll` until it returns a value. Fails with the message `failure` if a member exits meanwhile or
     /// [`WAIT_TIMEOUT`] passes.
-    pub fn wait<T>(&mut self, failure: &str, poll: impl Fn(&Ensemble) -> Option<T>) -> io::Result<T> {
+    pub fn wait<T>(&mut self, failure: &str, poll: impl Fn(&ProcessEnsemble) -> Option<T>) -> io::Result<T> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Some(found) = poll(self) {
@@ -287,7 +289,7 @@ impl Ensemble {
 
     /// Returns the last lines of every member's log, for a failure message.
     pub fn log_tails(&self) -> String {
-        let tail = |member: &Member| {
+        let tail = |member: &MemberProcess| {
             let (id, state) = (member.spec().id, if member.pid().is_some() { "running" } else { "stopped" });
             format!("-- member {id} ({}, {state}):\n{}", member.software().name(), member.log_tail(LOG_LINES))
         };
@@ -295,7 +297,7 @@ impl Ensemble {
     }
 }
 
-impl Drop for Ensemble {
+impl Drop for ProcessEnsemble {
     fn drop(&mut self) {
         if (thread::panicking() || std::env::var_os("MENAGERIE_KEEP").is_some())
             && let Some(home) = self.home.take()

@@ -31,19 +31,19 @@ pub fn permitted() -> io::Result<bool> {
 
 /// The network namespaces of one test run.
 #[derive(Debug)]
-pub struct Network {
+pub struct NamespaceNetwork {
     prefix: String,
     members: u8,
 }
 
-impl Network {
+impl NamespaceNetwork {
     /// Creates the hub and the namespaces of members 1 to `members`. If that is not permitted, prints a skip notice and
     /// returns `None`, or fails if `MENAGERIE_REQUIRE` lists `netns`.
     pub fn create(members: u8) -> io::Result<Option<Self>> {
         if !permitted()? {
             return Ok(None);
         }
-        let network = Network { prefix: format!("menagerie-{}", std::process::id()), members };
+        let network = NamespaceNetwork { prefix: format!("menagerie-{}", std::process::id()), members };
         let hub = network.hub();
         ip(&["netns", "add", &hub])?;
         ip(&["-n", &hub, "link", "set", "lo", "up"])?;
@@ -83,7 +83,7 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for NamespaceNetwork {
     fn drop(&mut self) {
         for member in 1..=self.members {
             // This fails if setup stopped before creating the namespace.
@@ -103,20 +103,20 @@ pub fn address(member: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, member, 2)
 }
 
-/// Drops all packets from member `from` to member `to` until [`heal`] is called. Must run in the hub.
+/// Drops all packets from member `from` to member `to` until [`heal`] is called. Must run in the hub namespace.
 pub fn cut(from: u8, to: u8) -> io::Result<()> {
     let (from, to) = (address(from).to_string(), address(to).to_string());
     ip(&["rule", "add", "pref", "77", "from", &from, "to", &to, "blackhole"])
 }
 
-/// Partitions `member` from the rest of members 1 to `members`, in both directions. Must run in the hub.
+/// Partitions `member` from the rest of members 1 to `members`, in both directions. Must run in the hub namespace.
 pub fn isolate(member: u8, members: u8) -> io::Result<()> {
     (1..=members)
         .filter(|other| *other != member)
         .try_for_each(|other| cut(member, other).and_then(|()| cut(other, member)))
 }
 
-/// Removes all partitions. Must run in the hub.
+/// Removes all partitions. Must run in the hub namespace.
 pub fn heal() -> io::Result<()> {
     // Each call deletes one rule, and fails when none is left.
     while ip(&["rule", "del", "pref", "77"]).is_ok() {}

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use crate::check::model_client::Received;
+use crate::check::model_client::ReceivedFrame;
 use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
 use crate::harness::raw::RawConnection;
 
@@ -21,18 +21,18 @@ use crate::harness::raw::RawConnection;
 const IO_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The requested session timeout. The servers' tick settings must allow it.
 const SESSION_TIMEOUT_MS: i32 = 8_000;
-/// Clients delete the children of a znode beyond this many, so that the tree stays small in a long run.
+/// Maximum number of children per znode. Clients delete the surplus, so that the tree stays small in a long run.
 const MAX_CHILDREN: usize = 8;
 
 /// A set of client threads that send random requests and log their histories.
 #[derive(Debug)]
-pub struct Workload {
-    shared: Arc<Shared>,
+pub struct RandomWorkload {
+    shared: Arc<RandomWorkloadState>,
     threads: Vec<JoinHandle<io::Result<ClientLog>>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct RandomWorkloadState {
     servers: Vec<SocketAddr>,
     pause_ms: Range<u64>,
     started: Instant,
@@ -40,20 +40,22 @@ struct Shared {
     write_replies: AtomicU64,
 }
 
-impl Workload {
+impl RandomWorkload {
     /// Starts `clients` threads. Each repeatedly sends one to four requests, waits for the replies, and sleeps for a
     /// random time in `pause_ms`.
     pub fn start(clients: usize, servers: Vec<SocketAddr>, pause_ms: Range<u64>, seed: u64) -> Self {
         let (stop, write_replies) = (AtomicBool::new(false), AtomicU64::new(0));
-        let shared = Arc::new(Shared { servers, pause_ms, started: Instant::now(), stop, write_replies });
+        let shared = Arc::new(RandomWorkloadState { servers, pause_ms, started: Instant::now(), stop, write_replies });
         let client = |number: usize| {
             let shared = Arc::clone(&shared);
             let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
             let model = ModelClient::new(format!("client {number}"), SESSION_TIMEOUT_MS);
-            thread::spawn(move || WorkloadClient { shared, rng, model, number, data: 0, surplus: Vec::new() }.run())
+            thread::spawn(move || {
+                WorkloadClient { shared, rng, model, number, write_counter: 0, surplus: Vec::new() }.run()
+            })
         };
         let threads = (0..clients).map(client).collect();
-        Workload { shared, threads }
+        RandomWorkload { shared, threads }
     }
 
     /// Returns the start time. Timestamps in the clients' logs are microseconds since then.
@@ -80,12 +82,12 @@ impl Workload {
 }
 
 struct WorkloadClient {
-    shared: Arc<Shared>,
+    shared: Arc<RandomWorkloadState>,
     rng: fastrand::Rng,
     model: ModelClient,
     number: usize,
-    data: u64,
-    /// Znodes to delete next.
+    write_counter: u64,
+    /// Paths of the children beyond `MAX_CHILDREN`, which this client deletes next.
     surplus: Vec<String>,
 }
 
@@ -119,7 +121,7 @@ impl WorkloadClient {
         let server = self.shared.servers[self.rng.usize(..self.shared.servers.len())];
         let mut connection = RawConnection::connect(server, IO_TIMEOUT)?;
         connection.send_frame(&self.model.connect_request())?;
-        if !matches!(self.receive(&mut connection)?, Received::Connected) {
+        if !matches!(self.receive(&mut connection)?, ReceivedFrame::Connected) {
             return Ok(None);
         }
         if let Some(watches) = self.model.restore_watches() {
@@ -134,20 +136,20 @@ impl WorkloadClient {
             self.send(connection, ClientRequest::Close)?;
         } else {
             for _ in 0..self.rng.u8(1..5) {
-                let action = self.random_action();
-                self.send(connection, action)?;
+                let request = self.random_request();
+                self.send(connection, request)?;
             }
         }
         while self.model.in_flight() > 0 {
             match self.receive(connection)? {
-                Received::Response(ClientRequest::Close, ClientResponse::Done) => {
+                ReceivedFrame::Response(ClientRequest::Close, ClientResponse::Done) => {
                     self.model.reset_session();
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
-                Received::Response(action, _) if action.is_write() => {
+                ReceivedFrame::Response(request, _) if request.is_write() => {
                     self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
                 }
-                Received::Response(ClientRequest::GetChildren { path, .. }, ClientResponse::Children(names)) => {
+                ReceivedFrame::Response(ClientRequest::GetChildren { path, .. }, ClientResponse::Children(names)) => {
                     self.surplus = names.iter().skip(MAX_CHILDREN).map(|name| format!("{path}/{name}")).collect();
                     self.rng.shuffle(&mut self.surplus);
                 }
@@ -157,13 +159,13 @@ impl WorkloadClient {
         Ok(())
     }
 
-    fn send(&mut self, connection: &mut RawConnection, action: ClientRequest) -> io::Result<()> {
+    fn send(&mut self, connection: &mut RawConnection, request: ClientRequest) -> io::Result<()> {
         let now = self.now();
-        let request = self.model.encode_request(now, action);
-        connection.send_frame(&request)
+        let frame = self.model.encode_request(now, request);
+        connection.send_frame(&frame)
     }
 
-    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<Received> {
+    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<ReceivedFrame> {
         let content = connection.receive()?;
         let now = self.now();
         let decode_error =
@@ -171,7 +173,7 @@ impl WorkloadClient {
         self.model.on_frame(now, &content).map_err(decode_error)
     }
 
-    fn random_action(&mut self) -> ClientRequest {
+    fn random_request(&mut self) -> ClientRequest {
         let (path, watch) = (self.random_path(), self.rng.u8(..3) == 0);
         match self.rng.u8(..100) {
             0..20 => ClientRequest::GetData { path, watch },
@@ -191,8 +193,8 @@ impl WorkloadClient {
     }
 
     fn random_write(&mut self) -> ClientRequest {
-        self.data += 1;
-        let data = Bytes::from(format!("{}.{}", self.number, self.data));
+        self.write_counter += 1;
+        let data = Bytes::from(format!("{}.{}", self.number, self.write_counter));
         let path = self.random_path();
         match self.rng.u8(..100) {
             0..45 => {

@@ -10,8 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::{JAR_DIR, ZooKeeperInstall};
 
-/// A program that runs `multi` and `multiRead` through ZooKeeper's `Transaction` and `Op` classes, and prints one line
-/// per result.
+/// A program that runs `multi` and `multiRead` through ZooKeeper's Java client, and prints one line per result.
 const MULTI_SESSION: &str = include_str!("MultiSession.java");
 const TLS_VERDICTS: &str = include_str!("TlsVerdicts.java");
 

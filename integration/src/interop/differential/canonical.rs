@@ -11,7 +11,7 @@ const MAX_CLOCK_SKEW_MS: i64 = 600_000;
 
 /// Maps one server's zxids, session ids and timestamps to server-independent text.
 #[derive(Debug)]
-pub struct Canonicalizer {
+pub struct ReplyCanonicalizer {
     /// The base zxids and their labels, oldest first. A zxid is printed as an offset from the last base at or below it.
     bases: Vec<(i64, String)>,
     sessions: BTreeMap<i64, String>,
@@ -19,13 +19,18 @@ pub struct Canonicalizer {
     now_ms: i64,
 }
 
-impl Canonicalizer {
+impl ReplyCanonicalizer {
     /// Creates the mapping for a server whose last zxid is `base` at the wall-clock time `now_ms`.
     pub fn new(base: i64, now_ms: i64) -> Self {
-        Canonicalizer { bases: vec![(base, String::new())], sessions: BTreeMap::new(), times: BTreeMap::new(), now_ms }
+        ReplyCanonicalizer {
+            bases: vec![(base, String::new())],
+            sessions: BTreeMap::new(),
+            times: BTreeMap::new(),
+            now_ms,
+        }
     }
 
-    /// Returns the zxid that `+0` stands for.
+    /// Returns the zxid from which offsets are currently counted. Scripts and transcripts write it as `+0`.
     pub fn base(&self) -> i64 {
         self.bases.last().map_or(0, |(start, _)| *start)
     }
@@ -89,7 +94,7 @@ mod tests {
 
     #[test]
     fn timestamps_must_be_stable_and_in_zxid_order() {
-        let mut canonicalizer = Canonicalizer::new(10, 1000);
+        let mut canonicalizer = ReplyCanonicalizer::new(10, 1000);
         assert_eq!(canonicalizer.time(12, 900), "ok");
         assert_eq!((canonicalizer.time(12, 900), canonicalizer.time(12, 901)), ("ok", "another"));
         assert_eq!((canonicalizer.time(11, 901), canonicalizer.time(14, 899)), ("disordered", "disordered"));
@@ -99,7 +104,7 @@ mod tests {
 
     #[test]
     fn zxids_are_offsets_from_the_last_base() {
-        let mut canonicalizer = Canonicalizer::new(10, 0);
+        let mut canonicalizer = ReplyCanonicalizer::new(10, 0);
         canonicalizer.rebase(15, "later");
         let formatted = [0, -1, 4, 12, 15, 17].map(|zxid| canonicalizer.zxid(zxid));
         assert_eq!(formatted, ["0", "-1", "earlier", "+2", "later+0", "later+2"]);
@@ -107,7 +112,7 @@ mod tests {
 
     #[test]
     fn sessions_are_named_after_their_clients() {
-        let mut canonicalizer = Canonicalizer::new(0, 0);
+        let mut canonicalizer = ReplyCanonicalizer::new(0, 0);
         canonicalizer.name_session(7, "a");
         canonicalizer.name_session(8, "a");
         canonicalizer.name_session(7, "a");

@@ -6,16 +6,16 @@ use std::io;
 use super::intentional;
 use super::line::TranscriptLine;
 use super::player::ScriptPlayer;
-use super::step::{Script, ScriptStep};
-use crate::harness::server::Server;
-use crate::harness::software::Software;
+use super::step::{DifferentialScript, ScriptStep};
+use crate::harness::server::ServerProcess;
+use crate::harness::software::ServerSoftware;
 
 /// The output of one server: for each step, the lines that its clients received.
 pub type Transcript = Vec<Vec<TranscriptLine>>;
 
 /// A step after which the output of two servers differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mismatch {
+pub struct StepMismatch {
     /// The index of the step, starting at 0.
     pub index: usize,
     /// Each server's output for the step.
@@ -23,17 +23,17 @@ pub struct Mismatch {
 }
 
 /// Starts a fresh server of each implementation with the script's settings, and plays the script on all of them.
-pub fn play(script: &Script, implementations: &[Software]) -> io::Result<Vec<Transcript>> {
+pub fn play(script: &DifferentialScript, implementations: &[ServerSoftware]) -> io::Result<Vec<Transcript>> {
     let settings: Vec<(&str, &str)> = SETTINGS
         .iter()
         .copied()
         .chain(script.settings.iter().map(|(key, value)| (key.as_str(), value.as_str())))
         .collect();
-    let servers: Vec<Server> = implementations
+    let servers: Vec<ServerProcess> = implementations
         .iter()
-        .map(|software| Server::start_with(software.clone(), &settings))
+        .map(|software| ServerProcess::start_with(software.clone(), &settings))
         .collect::<Result<_, _>>()?;
-    let ports: Vec<u16> = servers.iter().map(Server::port).collect();
+    let ports: Vec<u16> = servers.iter().map(ServerProcess::port).collect();
     play_on(script, &ports)
 }
 
@@ -43,7 +43,7 @@ pub const SETTINGS: &[(&str, &str)] =
     &[("maxSessionTimeout", "600000"), ("znode.container.checkIntervalMs", "86400000"), ("forceSync", "no")];
 
 /// Plays a script on the running servers at `ports`.
-pub fn play_on(script: &Script, ports: &[u16]) -> io::Result<Vec<Transcript>> {
+pub fn play_on(script: &DifferentialScript, ports: &[u16]) -> io::Result<Vec<Transcript>> {
     play_with(script, &mut players(ports)?, &mut |_| Ok(()), &|step, _| step.intentional_difference.is_some())
 }
 
@@ -53,7 +53,7 @@ pub fn play_on(script: &Script, ports: &[u16]) -> io::Result<Vec<Transcript>> {
 /// Zxids are rebased after each invalid request, because some members turn it into a transaction and others reject it
 /// locally.
 pub fn play_on_ensembles(
-    script: &Script,
+    script: &DifferentialScript,
     ports: &[u16],
     between: &mut dyn FnMut(&ScriptStep) -> io::Result<()>,
 ) -> io::Result<Vec<Transcript>> {
@@ -71,7 +71,7 @@ fn players(ports: &[u16]) -> io::Result<Vec<ScriptPlayer>> {
 }
 
 fn play_with(
-    script: &Script,
+    script: &DifferentialScript,
     players: &mut [ScriptPlayer],
     between: &mut dyn FnMut(&ScriptStep) -> io::Result<()>,
     needs_rebase: &dyn Fn(&ScriptStep, &[TranscriptLine]) -> bool,
@@ -96,7 +96,8 @@ fn play_with(
     Ok(transcripts)
 }
 
-/// Plays one step on all servers. Unless `listen` is set, only the output for the step's own client is collected.
+/// Plays one step on all servers. If `listen` is set and the step is not pipelined, also collects the events that other
+/// clients receive.
 pub fn play_step(
     players: &mut [ScriptPlayer],
     step: &ScriptStep,
@@ -115,7 +116,7 @@ pub fn play_step(
 /// everywhere.
 ///
 /// Steps that the script marks as intentionally different are compared too; the caller decides how to treat them.
-pub fn mismatches(script: &Script, zookeeper: &Transcript, menagerie: &Transcript) -> Vec<Mismatch> {
+pub fn mismatches(script: &DifferentialScript, zookeeper: &Transcript, menagerie: &Transcript) -> Vec<StepMismatch> {
     let output = zookeeper.iter().zip(menagerie).enumerate();
     output.filter_map(|(index, (zookeeper, menagerie))| mismatch(&script.steps, index, zookeeper, menagerie)).collect()
 }
@@ -126,14 +127,14 @@ pub fn mismatch(
     index: usize,
     zookeeper: &[TranscriptLine],
     menagerie: &[TranscriptLine],
-) -> Option<Mismatch> {
+) -> Option<StepMismatch> {
     let pipeline = pipeline(steps, index);
     let differ = intentional::normalize(pipeline, zookeeper) != intentional::normalize(pipeline, menagerie);
-    differ.then(|| Mismatch { index, output: [zookeeper.to_vec(), menagerie.to_vec()] })
+    differ.then(|| StepMismatch { index, output: [zookeeper.to_vec(), menagerie.to_vec()] })
 }
 
 /// Returns whether the outputs differ only in zxids, and only from the first rejection of an invalid request onwards.
-pub fn differs_only_in_zxids_after_rejection(script: &Script, mismatch: &Mismatch) -> bool {
+pub fn differs_only_in_zxids_after_rejection(script: &DifferentialScript, mismatch: &StepMismatch) -> bool {
     let pipeline = pipeline(&script.steps, mismatch.index);
     let [zookeeper, menagerie] =
         mismatch.output.each_ref().map(|output| strip_zxids_after_rejection(intentional::normalize(pipeline, output)));
@@ -156,12 +157,12 @@ fn rejects_invalid_request(line: &TranscriptLine) -> bool {
 pub fn pipeline(steps: &[ScriptStep], index: usize) -> &[ScriptStep] {
     let Some(step) = steps.get(index) else { return &[] };
     let before =
-        steps[..index].iter().rev().take_while(|before| before.pipelined && before.session == step.session).count();
+        steps[..index].iter().rev().take_while(|before| before.pipelined && before.client == step.client).count();
     &steps[index - before..=index]
 }
 
 /// Formats a mismatch for a human: the location, the step, the differing fields and each server's output.
-pub fn describe(file: &str, script: &Script, mismatch: &Mismatch, names: [&str; 2]) -> String {
+pub fn describe(file: &str, script: &DifferentialScript, mismatch: &StepMismatch, names: [&str; 2]) -> String {
     let mut text = String::new();
     if let Some(step) = script.steps.get(mismatch.index) {
         let _ = writeln!(text, "{file}:{}: {step}", step.line);
@@ -185,8 +186,8 @@ pub fn describe(file: &str, script: &Script, mismatch: &Mismatch, names: [&str; 
 }
 
 fn differing_fields(zookeeper: &TranscriptLine, menagerie: &TranscriptLine) -> String {
-    if (&zookeeper.session, &zookeeper.kind) != (&menagerie.session, &menagerie.kind) {
-        return format!("{} {} and {} {}", zookeeper.session, zookeeper.kind, menagerie.session, menagerie.kind);
+    if (&zookeeper.client, &zookeeper.kind) != (&menagerie.client, &menagerie.kind) {
+        return format!("{} {} and {} {}", zookeeper.client, zookeeper.kind, menagerie.client, menagerie.kind);
     }
     let missing = |one: &TranscriptLine, other: &TranscriptLine| -> Vec<String> {
         one.fields.iter().filter(|field| !other.fields.contains(field)).map(|(name, _)| name.clone()).collect()

@@ -1,11 +1,11 @@
 //! Decodes a server's replies and events into a [`TranscriptLine`] each, with every field of the record.
 
 use bytes::Bytes;
-use menagerie_core::wire::jute::{Decode, DecodeError, Reader};
+use menagerie_core::wire::jute::{Decode, DecodeError, JuteReader};
 use menagerie_core::wire::proto::{ClientInfo, ConnectResponse, MultiHeader, ReplyHeader, WatcherEvent};
-use menagerie_core::wire::{Acl, ErrorCode, EventKind, Stat};
+use menagerie_core::wire::{Acl, ErrorCode, Stat, WatchEventType};
 
-use super::canonical::Canonicalizer;
+use super::canonical::ReplyCanonicalizer;
 use super::line::{FieldValue, TranscriptLine};
 use super::schema::{self, OpSpec, ReplyField};
 use super::text;
@@ -14,53 +14,53 @@ use super::text;
 const NULL: &str = "(null)";
 
 /// Appends decoded fields to a transcript line.
-struct LineWriter<'a> {
-    canonicalizer: &'a mut Canonicalizer,
+struct TranscriptLineBuilder<'a> {
+    canonicalizer: &'a mut ReplyCanonicalizer,
     line: TranscriptLine,
     /// The prefix of each field name, which numbers the results of a multi.
     prefix: String,
 }
 
 /// Decodes the reply to the operation `spec`.
-pub fn reply(canonicalizer: &mut Canonicalizer, session: &str, spec: &OpSpec, frame: &Bytes) -> TranscriptLine {
-    let read = |reader: &mut Reader<'_>, writer: &mut LineWriter<'_>| {
+pub fn reply(canonicalizer: &mut ReplyCanonicalizer, client: &str, spec: &OpSpec, frame: &Bytes) -> TranscriptLine {
+    let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
         let header = ReplyHeader::decode(reader)?;
         writer.add("to", spec.name);
         writer.zxid("zxid", header.zxid.0);
         writer.add("err", ErrorCode::from_i32(header.err));
         if header.err == 0 { spec.reply.iter().try_for_each(|part| writer.part(reader, *part)) } else { Ok(()) }
     };
-    decode_frame(canonicalizer, TranscriptLine::new(session, "reply"), frame, read)
+    decode_frame(canonicalizer, TranscriptLine::new(client, "reply"), frame, read)
 }
 
 /// Decodes a watch event.
-pub fn event(canonicalizer: &mut Canonicalizer, session: &str, frame: &Bytes) -> TranscriptLine {
-    let read = |reader: &mut Reader<'_>, writer: &mut LineWriter<'_>| {
+pub fn event(canonicalizer: &mut ReplyCanonicalizer, client: &str, frame: &Bytes) -> TranscriptLine {
+    let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
         let header = ReplyHeader::decode(reader)?;
         let event = WatcherEvent::decode(reader)?;
         writer.zxid("zxid", header.zxid.0);
         writer.add("err", ErrorCode::from_i32(header.err));
-        let kind = EventKind::from_i32(event.kind);
+        let kind = WatchEventType::from_i32(event.kind);
         writer.add("type", kind.map_or_else(|| event.kind.to_string(), |kind| format!("{kind:?}")));
         writer.add("state", event.state);
         writer.add("path", event.path);
         Ok(())
     };
-    decode_frame(canonicalizer, TranscriptLine::new(session, "event"), frame, read)
+    decode_frame(canonicalizer, TranscriptLine::new(client, "event"), frame, read)
 }
 
-/// Decodes a connect response for the client named `session`. `previous` is that client's session id and password
-/// before the handshake.
+/// Decodes a connect response for the client named `client`. `previous` is that client's session id and password before
+/// the handshake.
 pub fn connected(
-    canonicalizer: &mut Canonicalizer,
-    session: &str,
+    canonicalizer: &mut ReplyCanonicalizer,
+    client: &str,
     previous: (i64, &[u8]),
     frame: &Bytes,
 ) -> Result<(ConnectResponse, TranscriptLine), DecodeError> {
     let response = ConnectResponse::from_bytes(frame)?;
     let (id, password) = (response.session_id, response.password.clone());
     if id != 0 {
-        canonicalizer.name_session(id, session);
+        canonicalizer.name_session(id, client);
     }
     let password = match password.as_deref() {
         None => "null".to_owned(),
@@ -69,7 +69,7 @@ pub fn connected(
         Some(bytes) => format!("new{}", bytes.len()),
     };
     let read_only = response.read_only.map_or_else(|| "absent".to_owned(), |read_only| read_only.to_string());
-    let line = TranscriptLine::new(session, "connected")
+    let line = TranscriptLine::new(client, "connected")
         .with("version", response.protocol_version)
         .with("timeout", response.timeout_ms)
         .with("session", canonicalizer.session(id))
@@ -79,13 +79,13 @@ pub fn connected(
 }
 
 fn decode_frame(
-    canonicalizer: &mut Canonicalizer,
+    canonicalizer: &mut ReplyCanonicalizer,
     line: TranscriptLine,
     frame: &Bytes,
-    read: impl FnOnce(&mut Reader<'_>, &mut LineWriter<'_>) -> Result<(), DecodeError>,
+    read: impl FnOnce(&mut JuteReader<'_>, &mut TranscriptLineBuilder<'_>) -> Result<(), DecodeError>,
 ) -> TranscriptLine {
-    let mut reader = Reader::new(frame);
-    let mut writer = LineWriter { canonicalizer, line, prefix: String::new() };
+    let mut reader = JuteReader::new(frame);
+    let mut writer = TranscriptLineBuilder { canonicalizer, line, prefix: String::new() };
     if let Err(error) = read(&mut reader, &mut writer) {
         writer.add("unreadable", error);
     } else if reader.remaining() > 0 {
@@ -94,7 +94,7 @@ fn decode_frame(
     writer.line
 }
 
-impl LineWriter<'_> {
+impl TranscriptLineBuilder<'_> {
     fn add(&mut self, name: &str, value: impl std::fmt::Display) {
         self.line.fields.push((format!("{}{name}", self.prefix), FieldValue::Single(value.to_string())));
     }
@@ -108,7 +108,7 @@ impl LineWriter<'_> {
         self.add(name, zxid);
     }
 
-    fn part(&mut self, reader: &mut Reader<'_>, part: ReplyField) -> Result<(), DecodeError> {
+    fn part(&mut self, reader: &mut JuteReader<'_>, part: ReplyField) -> Result<(), DecodeError> {
         match part {
             ReplyField::Path => {
                 let path = reader.str()?;
@@ -161,7 +161,7 @@ impl LineWriter<'_> {
         self.zxid("pzxid", stat.pzxid.0);
     }
 
-    fn results(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    fn results(&mut self, reader: &mut JuteReader<'_>) -> Result<(), DecodeError> {
         for number in 1.. {
             let MultiHeader { op, done, err } = MultiHeader::decode(reader)?;
             self.prefix = format!("{number}.");

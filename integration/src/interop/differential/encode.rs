@@ -6,12 +6,12 @@ use menagerie_core::wire::proto::{ConnectRequest, PASSWORD_LENGTH};
 use menagerie_core::wire::{Acl, Zxid, frame};
 
 use super::schema;
-use super::step::{Arg, Connect, Op, Password, Request, ZxidArg};
+use super::step::{ConnectParams, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ZxidArg};
 
 /// The values that resolve a script's symbolic zxids on one server.
 #[derive(Debug, Clone, Copy)]
 pub struct ZxidContext {
-    /// The zxid that `+0` stands for.
+    /// The zxid from which a script's offsets, such as `+3`, are counted.
     pub base: i64,
     /// The last zxid that this client has seen.
     pub seen: i64,
@@ -28,7 +28,7 @@ impl ZxidContext {
 }
 
 /// Encodes a request with the given xid.
-pub fn request(request: &Request, xid: i32, zxids: ZxidContext) -> BytesMut {
+pub fn request(request: &ScriptRequest, xid: i32, zxids: ZxidContext) -> BytesMut {
     let mut body = BytesMut::new();
     body.put_int(xid);
     body.put_int(opcode(&request.op));
@@ -40,22 +40,22 @@ pub fn request(request: &Request, xid: i32, zxids: ZxidContext) -> BytesMut {
 }
 
 /// Returns the opcode of an operation.
-pub fn opcode(op: &Op) -> i32 {
+pub fn opcode(op: &ScriptOp) -> i32 {
     match op.args.first() {
-        Some(Arg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
+        Some(ScriptArg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
         _ => op.spec.code,
     }
 }
 
 /// Encodes a connect request for a client with the given session id and password.
-pub fn connect(connect: &Connect, session: i64, own_password: &[u8], zxids: ZxidContext) -> Bytes {
+pub fn connect(connect: &ConnectParams, session: i64, own_password: &[u8], zxids: ZxidContext) -> Bytes {
     let session_id = if connect.resume { session } else { 0 };
     let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
     let password = match connect.password {
-        Password::Own => Some(own_password.to_vec()),
-        Password::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
-        Password::Null => None,
-        Password::Empty => Some(Vec::new()),
+        PasswordChoice::Own => Some(own_password.to_vec()),
+        PasswordChoice::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
+        PasswordChoice::Null => None,
+        PasswordChoice::Empty => Some(Vec::new()),
     };
     let request = ConnectRequest {
         protocol_version: 0,
@@ -74,29 +74,29 @@ pub fn connect(connect: &Connect, session: i64, own_password: &[u8], zxids: Zxid
 }
 
 /// Encodes the arguments of an operation, except for the opcode of a raw one.
-fn arguments(out: &mut BytesMut, op: &Op, zxids: ZxidContext) {
+fn arguments(out: &mut BytesMut, op: &ScriptOp, zxids: ZxidContext) {
     let first = usize::from(op.spec.name == schema::RAW_OP);
     op.args.iter().skip(first).for_each(|arg| argument(out, arg, zxids));
 }
 
-fn argument(out: &mut BytesMut, arg: &Arg, zxids: ZxidContext) {
+fn argument(out: &mut BytesMut, arg: &ScriptArg, zxids: ZxidContext) {
     match arg {
-        Arg::Str(string) => out.put_opt_str(string.as_deref()),
-        Arg::Data(data) => out.put_buffer(data.as_deref()),
-        Arg::Acl(None) | Arg::Paths(None) => out.put_int(-1),
-        Arg::Acl(Some(acl)) => {
+        ScriptArg::Str(string) => out.put_opt_str(string.as_deref()),
+        ScriptArg::Data(data) => out.put_buffer(data.as_deref()),
+        ScriptArg::Acl(None) | ScriptArg::Paths(None) => out.put_int(-1),
+        ScriptArg::Acl(Some(acl)) => {
             out.put_int(acl.len() as i32);
             for entry in acl {
                 acl_entry(out, entry);
             }
         }
-        Arg::Byte(byte) => out.extend_from_slice(&[*byte]),
-        Arg::Int(number) => out.put_int(*number),
-        Arg::Long(number) => out.put_long(*number),
-        Arg::Zxid(zxid) => out.put_long(zxids.resolve(*zxid)),
-        Arg::Paths(Some(paths)) => out.put_vector(paths),
-        Arg::Raw(bytes) => out.extend_from_slice(bytes),
-        Arg::Ops(ops) => {
+        ScriptArg::Byte(byte) => out.extend_from_slice(&[*byte]),
+        ScriptArg::Int(number) => out.put_int(*number),
+        ScriptArg::Long(number) => out.put_long(*number),
+        ScriptArg::Zxid(zxid) => out.put_long(zxids.resolve(*zxid)),
+        ScriptArg::Paths(Some(paths)) => out.put_vector(paths),
+        ScriptArg::Raw(bytes) => out.extend_from_slice(bytes),
+        ScriptArg::Ops(ops) => {
             for op in ops {
                 multi_header(out, opcode(op), false);
                 arguments(out, op, zxids);

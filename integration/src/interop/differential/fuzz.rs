@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::compare::{self, Mismatch};
+use super::compare::{self, StepMismatch};
 use super::line::TranscriptLine;
 use super::player::ScriptPlayer;
-use super::step::{Script, ScriptStep};
+use super::step::{DifferentialScript, ScriptStep};
 use super::{generate, intentional, parse, shrink};
-use crate::harness::server::Server;
-use crate::harness::software::Software;
+use crate::harness::server::ServerProcess;
+use crate::harness::software::ServerSoftware;
 
 /// The number of steps in one episode.
 const EPISODE_STEPS: usize = 200;
@@ -39,9 +39,9 @@ pub struct Counterexample {
     /// The seed of the episode.
     pub seed: u64,
     /// The shortest script found that shows the mismatch.
-    pub script: Script,
+    pub script: DifferentialScript,
     /// The servers' output for the last step of the script.
-    pub mismatch: Mismatch,
+    pub mismatch: StepMismatch,
 }
 
 /// Plays up to `steps` random steps on the two servers at `ports`, and stops at the first mismatch. `fresh` starts a
@@ -50,7 +50,7 @@ pub fn find_mismatch(
     ports: [u16; 2],
     steps: usize,
     seed: u64,
-    mut fresh: impl FnMut() -> io::Result<[Server; 2]>,
+    mut fresh: impl FnMut() -> io::Result<[ServerProcess; 2]>,
 ) -> io::Result<FuzzReport> {
     let mut report = FuzzReport::default();
     for episode in 0.. {
@@ -73,9 +73,10 @@ pub fn find_mismatch(
 }
 
 /// Starts two servers with the settings for fuzzing.
-pub fn servers(implementations: &[Software; 2]) -> io::Result<[Server; 2]> {
+pub fn servers(implementations: &[ServerSoftware; 2]) -> io::Result<[ServerProcess; 2]> {
     let settings = [compare::SETTINGS, SETTINGS].concat();
-    let [one, other] = implementations.each_ref().map(|software| Server::start_with(software.clone(), &settings));
+    let [one, other] =
+        implementations.each_ref().map(|software| ServerProcess::start_with(software.clone(), &settings));
     Ok([one?, other?])
 }
 
@@ -98,12 +99,12 @@ fn attempt(
     ports: [u16; 2],
     steps: &[ScriptStep],
     outcome_counts: &mut BTreeMap<String, usize>,
-) -> io::Result<Option<Mismatch>> {
+) -> io::Result<Option<StepMismatch>> {
     let mut players = [ScriptPlayer::new(ports[0])?, ScriptPlayer::new(ports[1])?];
     let mut found = None;
     for (index, step) in steps.iter().enumerate() {
         // Only pipeline a step if the next step belongs to the same client.
-        let pipelined = step.pipelined && steps.get(index + 1).is_some_and(|next| next.session == step.session);
+        let pipelined = step.pipelined && steps.get(index + 1).is_some_and(|next| next.client == step.client);
         let step = &ScriptStep { pipelined, ..step.clone() };
         let outputs = compare::play_step(&mut players, step, affects_other_clients(step))
             .map_err(|error| io::Error::new(error.kind(), format!("step {}: {step}: {error}", index + 1)))?;
@@ -154,9 +155,9 @@ fn minimize(
     ports: [u16; 2],
     root: EpisodeRoot,
     steps: &[ScriptStep],
-    mismatch: Mismatch,
-    fresh: &mut impl FnMut() -> io::Result<[Server; 2]>,
-) -> io::Result<(Script, Mismatch)> {
+    mismatch: StepMismatch,
+    fresh: &mut impl FnMut() -> io::Result<[ServerProcess; 2]>,
+) -> io::Result<(DifferentialScript, StepMismatch)> {
     let steps = &steps[..=mismatch.index];
     let mut attempts = root.attempt;
     let mut below_fresh_root = |steps: &[ScriptStep]| {
@@ -171,7 +172,7 @@ fn minimize(
             return Ok(None);
         }
         let servers = fresh()?;
-        attempt(servers.each_ref().map(Server::port), steps, &mut BTreeMap::new())
+        attempt(servers.each_ref().map(ServerProcess::port), steps, &mut BTreeMap::new())
     };
     let (steps, mismatch) = if let Some(reproduced) = below_fresh_root(steps)? {
         shrink::shrink(steps.to_vec(), reproduced, &mut below_fresh_root)?
@@ -182,12 +183,12 @@ fn minimize(
         (steps.to_vec(), mismatch)
     };
     let settings = SETTINGS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-    Ok((Script { settings: settings.collect(), steps }, mismatch))
+    Ok((DifferentialScript { settings: settings.collect(), steps }, mismatch))
 }
 
 /// Rewrites the steps to use another root.
 fn with_root(steps: &[ScriptStep], from: EpisodeRoot, to: EpisodeRoot) -> io::Result<Vec<ScriptStep>> {
-    let script = Script { settings: Vec::new(), steps: steps.to_vec() };
+    let script = DifferentialScript { settings: Vec::new(), steps: steps.to_vec() };
     let with_root = script.to_string().replace(&from.path(), &to.path());
     parse::script(&with_root).map(|script| script.steps).map_err(io::Error::other)
 }

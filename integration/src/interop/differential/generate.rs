@@ -10,7 +10,7 @@
 use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
-use super::step::{Arg, Connect, Op, Password, Request, ScriptStep, StepAction, ZxidArg};
+use super::step::{ConnectParams, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ScriptStep, StepAction, ZxidArg};
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The paths in use, relative to the root of an episode.
@@ -42,11 +42,11 @@ pub struct StepGenerator {
     root: String,
     /// Whether this episode may create znodes that are not world-readable.
     restricts_reads: bool,
-    clients: [ClientState; CLIENTS.len()],
+    clients: [ScriptClientState; CLIENTS.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientState {
+enum ScriptClientState {
     New,
     Connected,
     /// The client has a session but no connection.
@@ -55,7 +55,7 @@ enum ClientState {
 
 /// A kind of watch. Each client always uses the same kind on a given path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WatchKind {
+enum WatchMode {
     OneShot,
     Persistent,
     Recursive,
@@ -66,13 +66,16 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<ScriptStep> {
     let mut rng = Rng::with_seed(seed);
     let restricts_reads = rng.bool();
     let mut generator =
-        StepGenerator { rng, root: root.to_owned(), restricts_reads, clients: [ClientState::New; CLIENTS.len()] };
+        StepGenerator { rng, root: root.to_owned(), restricts_reads, clients: [ScriptClientState::New; CLIENTS.len()] };
     let mut steps = vec![ScriptStep::new("a", StepAction::Connect(connect()))];
-    generator.clients[0] = ClientState::Connected;
+    generator.clients[0] = ScriptClientState::Connected;
     // Start with a small tree.
     for path in ["", "/a", "/b", "/a/a", "/a/b", "/b/a"] {
         let path = text(&format!("{root}{path}"));
-        steps.push(ScriptStep::request("a", Op::new("create", vec![path, Arg::Data(None), open(), Arg::Int(0)])));
+        steps.push(ScriptStep::request(
+            "a",
+            ScriptOp::new("create", vec![path, ScriptArg::Data(None), open(), ScriptArg::Int(0)]),
+        ));
     }
     while steps.len() < count {
         generator.next(&mut steps);
@@ -81,35 +84,40 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<ScriptStep> {
     steps
 }
 
-fn connect() -> Connect {
-    Connect { timeout_ms: TIMEOUT_MS, ..Connect::default() }
+fn connect() -> ConnectParams {
+    ConnectParams { timeout_ms: TIMEOUT_MS, ..ConnectParams::default() }
 }
 
-fn text(string: &str) -> Arg {
-    Arg::Str(Some(string.to_owned()))
+fn text(string: &str) -> ScriptArg {
+    ScriptArg::Str(Some(string.to_owned()))
 }
 
-fn open() -> Arg {
-    Arg::Acl(Some(Acl::open()))
+fn open() -> ScriptArg {
+    ScriptArg::Acl(Some(Acl::open()))
 }
 
 impl StepGenerator {
     fn next(&mut self, steps: &mut Vec<ScriptStep>) {
         let client = self.rng.usize(..CLIENTS.len());
         match self.clients[client] {
-            ClientState::New => {
-                let password = self.pick(&[Password::Own, Password::Own, Password::Null, Password::Empty]);
-                steps.push(ScriptStep::new(CLIENTS[client], StepAction::Connect(Connect { password, ..connect() })));
-                self.clients[client] = ClientState::Connected;
+            ScriptClientState::New => {
+                let password =
+                    self.pick(&[PasswordChoice::Own, PasswordChoice::Own, PasswordChoice::Null, PasswordChoice::Empty]);
+                steps.push(ScriptStep::new(
+                    CLIENTS[client],
+                    StepAction::Connect(ConnectParams { password, ..connect() }),
+                ));
+                self.clients[client] = ScriptClientState::Connected;
             }
-            ClientState::Disconnected => {
+            ScriptClientState::Disconnected => {
                 let resume = self.resume();
-                let refused = resume.password == Password::Wrong;
+                let refused = resume.password == PasswordChoice::Wrong;
                 steps.push(ScriptStep::new(CLIENTS[client], StepAction::Connect(resume)));
-                self.clients[client] = if refused { ClientState::Disconnected } else { ClientState::Connected };
+                self.clients[client] =
+                    if refused { ScriptClientState::Disconnected } else { ScriptClientState::Connected };
             }
-            ClientState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
-            ClientState::Connected if self.rng.u8(..100) < 10 => {
+            ScriptClientState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
+            ScriptClientState::Connected if self.rng.u8(..100) < 10 => {
                 let count = self.rng.usize(1..6);
                 for _ in 0..count {
                     let step = self.request(client);
@@ -119,33 +127,39 @@ impl StepGenerator {
                 }
                 steps.push(self.request(client));
             }
-            ClientState::Connected => steps.push(self.request(client)),
+            ScriptClientState::Connected => steps.push(self.request(client)),
         }
     }
 
-    fn resume(&mut self) -> Connect {
-        let password = if self.rng.u8(..8) == 0 { Password::Wrong } else { Password::Own };
+    fn resume(&mut self) -> ConnectParams {
+        let password = if self.rng.u8(..8) == 0 { PasswordChoice::Wrong } else { PasswordChoice::Own };
         let seen = if self.rng.bool() { ZxidArg::Seen } else { ZxidArg::Exactly(0) };
-        Connect { resume: true, seen, password, ..connect() }
+        ConnectParams { resume: true, seen, password, ..connect() }
     }
 
     /// Appends a step that affects the connection, the session or its authentication.
     fn session_step(&mut self, client: usize, steps: &mut Vec<ScriptStep>) {
         let name = CLIENTS[client];
         let (action, state) = match self.rng.u8(..8) {
-            0 | 1 => (StepAction::Drop, ClientState::Disconnected),
-            2 => (StepAction::Connect(Connect { password: Password::Own, ..self.resume() }), ClientState::Connected),
-            3 | 4 => (request_of(Op::new("closeSession", Vec::new())), ClientState::New),
-            5 => (request_of(Op::new("op", vec![Arg::Int(77), Arg::Raw(Vec::new())])), ClientState::Disconnected),
+            0 | 1 => (StepAction::Drop, ScriptClientState::Disconnected),
+            2 => (
+                StepAction::Connect(ConnectParams { password: PasswordChoice::Own, ..self.resume() }),
+                ScriptClientState::Connected,
+            ),
+            3 | 4 => (request_of(ScriptOp::new("closeSession", Vec::new())), ScriptClientState::New),
+            5 => (
+                request_of(ScriptOp::new("op", vec![ScriptArg::Int(77), ScriptArg::Raw(Vec::new())])),
+                ScriptClientState::Disconnected,
+            ),
             6 => {
                 let (scheme, credentials) =
                     self.pick(&[(Some("nobody"), Some("x")), (None, Some("x")), (Some("digest"), None)]);
-                (request_of(auth(scheme, credentials)), ClientState::Disconnected)
+                (request_of(auth(scheme, credentials)), ScriptClientState::Disconnected)
             }
             _ => {
                 let digest = (Some("digest"), Some(if client < 2 { "u:p" } else { "v:q" }));
                 let (scheme, credentials) = self.pick(&[digest, digest, digest, (Some("ip"), None)]);
-                (request_of(auth(scheme, credentials)), ClientState::Connected)
+                (request_of(auth(scheme, credentials)), ScriptClientState::Connected)
             }
         };
         steps.push(ScriptStep::new(name, action));
@@ -155,9 +169,9 @@ impl StepGenerator {
     fn request(&mut self, client: usize) -> ScriptStep {
         let op = match self.rng.u8(..100) {
             0..30 => self.create(false),
-            30..36 => Op::new("delete", vec![self.path(), self.version()]),
-            36..46 => Op::new("setData", vec![self.path(), self.data(), self.version()]),
-            46..50 => Op::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
+            30..36 => ScriptOp::new("delete", vec![self.path(), self.version()]),
+            36..46 => ScriptOp::new("setData", vec![self.path(), self.data(), self.version()]),
+            46..50 => ScriptOp::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
             50..60 => self.multi(),
             60..74 => self.read(client),
             74..90 => self.watch(client),
@@ -166,14 +180,14 @@ impl StepGenerator {
         };
         // Only truncate a request that has a body, because an incomplete header closes the connection.
         let cut = if !op.args.is_empty() && self.rng.u8(..60) == 0 { self.rng.usize(1..5) } else { 0 };
-        ScriptStep::new(CLIENTS[client], StepAction::Request(Request { op, xid: None, cut }))
+        ScriptStep::new(CLIENTS[client], StepAction::Request(ScriptRequest { op, xid: None, cut }))
     }
 
-    fn create(&mut self, in_multi: bool) -> Op {
+    fn create(&mut self, in_multi: bool) -> ScriptOp {
         let path = if in_multi { self.episode_path() } else { self.path() };
         let is_sequential = self.rng.u8(..4) == 0;
         let path = match path {
-            Arg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
+            ScriptArg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
             path => path,
         };
         let flags =
@@ -190,152 +204,161 @@ impl StepGenerator {
             _ => flags,
         };
         if name != "createTTL" {
-            return Op::new(name, vec![path, data, acl, Arg::Int(flags)]);
+            return ScriptOp::new(name, vec![path, data, acl, ScriptArg::Int(flags)]);
         }
         let flags = if is_sequential { 6 } else { self.pick(&[5, 5, 5, 0, 1]) };
         // Two TTLs that outlast the run, and zero.
         let ttl_ms = self.pick(&[1_000_000_000, 1 << 39, 0]);
-        Op::new(name, vec![path, data, acl, Arg::Int(flags), Arg::Long(ttl_ms)])
+        ScriptOp::new(name, vec![path, data, acl, ScriptArg::Int(flags), ScriptArg::Long(ttl_ms)])
     }
 
-    fn multi(&mut self) -> Op {
+    fn multi(&mut self) -> ScriptOp {
         let ops = (0..self.rng.usize(0..6)).map(|_| match self.rng.u8(..20) {
             0..8 => self.create(true),
-            8..12 => Op::new("delete", vec![self.episode_path(), self.version()]),
-            12..16 => Op::new("setData", vec![self.episode_path(), self.data(), self.version()]),
-            16..19 => Op::new("check", vec![self.episode_path(), self.version()]),
-            _ => Op::new("getData", vec![self.episode_path(), Arg::Byte(0)]),
+            8..12 => ScriptOp::new("delete", vec![self.episode_path(), self.version()]),
+            12..16 => ScriptOp::new("setData", vec![self.episode_path(), self.data(), self.version()]),
+            16..19 => ScriptOp::new("check", vec![self.episode_path(), self.version()]),
+            _ => ScriptOp::new("getData", vec![self.episode_path(), ScriptArg::Byte(0)]),
         });
         let ops = ops.collect();
-        Op::new("multi", vec![Arg::Ops(ops)])
+        ScriptOp::new("multi", vec![ScriptArg::Ops(ops)])
     }
 
-    fn multi_read(&mut self) -> Op {
+    fn multi_read(&mut self) -> ScriptOp {
         let count = self.rng.usize(0..4);
         let mut ops = Vec::new();
         for _ in 0..count {
             let name = if self.rng.bool() { "getData" } else { "getChildren" };
-            let path = if self.rng.u8(..16) == 0 { Arg::Str(None) } else { self.episode_path() };
-            ops.push(Op::new(name, vec![path, Arg::Byte(0)]));
+            let path = if self.rng.u8(..16) == 0 { ScriptArg::Str(None) } else { self.episode_path() };
+            ops.push(ScriptOp::new(name, vec![path, ScriptArg::Byte(0)]));
         }
-        Op::new("multiRead", vec![Arg::Ops(ops)])
+        ScriptOp::new("multiRead", vec![ScriptArg::Ops(ops)])
     }
 
-    fn read(&mut self, client: usize) -> Op {
+    fn read(&mut self, client: usize) -> ScriptOp {
         let path = self.path();
         let name = self.pick(&["getData", "exists", "getChildren", "getChildren2", "getACL", "getAllChildrenNumber"]);
         let name = if self.restricts_reads && name == "exists" { "getData" } else { name };
         if matches!(name, "getACL" | "getAllChildrenNumber") {
-            return Op::new(name, vec![path]);
+            return ScriptOp::new(name, vec![path]);
         }
-        let one_shot = matches!(&path, Arg::Str(Some(path)) if kind(client, path) == WatchKind::OneShot);
+        let one_shot = matches!(&path, ScriptArg::Str(Some(path)) if kind(client, path) == WatchMode::OneShot);
         let watch = one_shot && self.rng.bool();
-        Op::new(name, vec![path, Arg::Byte(u8::from(watch))])
+        ScriptOp::new(name, vec![path, ScriptArg::Byte(u8::from(watch))])
     }
 
-    fn watch(&mut self, client: usize) -> Op {
+    fn watch(&mut self, client: usize) -> ScriptOp {
         let path = self.episode_path();
-        let Arg::Str(Some(name)) = &path else { return Op::new("ping", Vec::new()) };
+        let ScriptArg::Str(Some(name)) = &path else { return ScriptOp::new("ping", Vec::new()) };
         let kind = kind(client, name);
         match (self.rng.u8(..6), kind) {
-            (0 | 1, WatchKind::Persistent) => Op::new("addWatch", vec![path, Arg::Int(0)]),
-            (0 | 1, WatchKind::Recursive) => Op::new("addWatch", vec![path, Arg::Int(1)]),
-            (0..=2, WatchKind::OneShot) if !self.restricts_reads => Op::new("exists", vec![path, Arg::Byte(1)]),
-            (0..=2, _) => Op::new("getChildren", vec![path, Arg::Byte(u8::from(kind == WatchKind::OneShot))]),
-            (3, WatchKind::OneShot) => Op::new("removeWatches", vec![path, Arg::Int(self.rng.i32(1..=3))]),
-            (3, _) => Op::new("removeWatches", vec![path, Arg::Int(3)]),
-            (4, _) => Op::new("checkWatches", vec![path, Arg::Int(self.rng.i32(1..=3))]),
+            (0 | 1, WatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, ScriptArg::Int(0)]),
+            (0 | 1, WatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, ScriptArg::Int(1)]),
+            (0..=2, WatchMode::OneShot) if !self.restricts_reads => {
+                ScriptOp::new("exists", vec![path, ScriptArg::Byte(1)])
+            }
+            (0..=2, _) => {
+                ScriptOp::new("getChildren", vec![path, ScriptArg::Byte(u8::from(kind == WatchMode::OneShot))])
+            }
+            (3, WatchMode::OneShot) => ScriptOp::new("removeWatches", vec![path, ScriptArg::Int(self.rng.i32(1..=3))]),
+            (3, _) => ScriptOp::new("removeWatches", vec![path, ScriptArg::Int(3)]),
+            (4, _) => ScriptOp::new("checkWatches", vec![path, ScriptArg::Int(self.rng.i32(1..=3))]),
             _ => self.set_watches(client),
         }
     }
 
-    fn set_watches(&mut self, client: usize) -> Op {
-        let mut list = |wanted: WatchKind| {
+    fn set_watches(&mut self, client: usize) -> ScriptOp {
+        let mut list = |wanted: WatchMode| {
             let count = self.rng.usize(0..4);
             let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
-                Arg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
+                ScriptArg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
                 _ => None,
             });
-            Arg::Paths(Some(paths.collect()))
+            ScriptArg::Paths(Some(paths.collect()))
         };
-        let mut args = vec![list(WatchKind::OneShot), list(WatchKind::OneShot), list(WatchKind::OneShot)];
-        let persistent = [list(WatchKind::Persistent), list(WatchKind::Recursive)];
+        let mut args = vec![list(WatchMode::OneShot), list(WatchMode::OneShot), list(WatchMode::OneShot)];
+        let persistent = [list(WatchMode::Persistent), list(WatchMode::Recursive)];
         if self.rng.u8(..12) == 0 {
             // Put the null path first, because the watches before it would already have been set.
-            args[0] = Arg::Paths(Some(vec![None]));
+            args[0] = ScriptArg::Paths(Some(vec![None]));
         }
         args.insert(
             0,
-            Arg::Zxid(self.pick(&[ZxidArg::Seen, ZxidArg::After(0), ZxidArg::After(20), ZxidArg::After(100_000)])),
+            ScriptArg::Zxid(self.pick(&[
+                ZxidArg::Seen,
+                ZxidArg::After(0),
+                ZxidArg::After(20),
+                ZxidArg::After(100_000),
+            ])),
         );
         if self.rng.bool() {
-            return Op::new("setWatches", args);
+            return ScriptOp::new("setWatches", args);
         }
         args.extend(persistent);
-        Op::new("setWatches2", args)
+        ScriptOp::new("setWatches2", args)
     }
 
-    fn rare_op(&mut self) -> Op {
+    fn rare_op(&mut self) -> ScriptOp {
         match self.rng.u8(..7) {
-            0 => Op::new("sync", vec![self.path()]),
-            1 => Op::new("getEphemerals", vec![self.path()]),
-            2 => Op::new("whoAmI", Vec::new()),
+            0 => ScriptOp::new("sync", vec![self.path()]),
+            1 => ScriptOp::new("getEphemerals", vec![self.path()]),
+            2 => ScriptOp::new("whoAmI", Vec::new()),
             3 => {
-                let mut id = || if self.rng.bool() { text("1") } else { Arg::Str(None) };
-                Op::new("reconfig", vec![id(), id(), id(), Arg::Long(-1)])
+                let mut id = || if self.rng.bool() { text("1") } else { ScriptArg::Str(None) };
+                ScriptOp::new("reconfig", vec![id(), id(), id(), ScriptArg::Long(-1)])
             }
-            4 => Op::new("ping", Vec::new()),
+            4 => ScriptOp::new("ping", Vec::new()),
             5 => {
                 let name = self.pick(&["checkWatches", "removeWatches"]);
-                Op::new(name, vec![Arg::Str(None), Arg::Int(1)])
+                ScriptOp::new(name, vec![ScriptArg::Str(None), ScriptArg::Int(1)])
             }
-            _ => Op::new("getData", vec![text("/zookeeper/config"), Arg::Byte(0)]),
+            _ => ScriptOp::new("getData", vec![text("/zookeeper/config"), ScriptArg::Byte(0)]),
         }
     }
 
     /// Returns the root of the episode or a path below it.
-    fn episode_path(&mut self) -> Arg {
+    fn episode_path(&mut self) -> ScriptArg {
         let path = self.pick(&PATHS);
         text(&format!("{}{path}", self.root))
     }
 
     /// Returns a path strictly below the root of the episode, so that `setACL` never locks clients out of the root.
-    fn non_root_path(&mut self) -> Arg {
+    fn non_root_path(&mut self) -> ScriptArg {
         let path = self.pick(&PATHS[2..]);
         text(&format!("{}{path}", self.root))
     }
 
     /// Returns a path that is occasionally invalid or unusual.
-    fn path(&mut self) -> Arg {
+    fn path(&mut self) -> ScriptArg {
         if self.rng.u8(..16) > 0 {
             return self.episode_path();
         }
         let odd = ["/", "//a", "/a/", "/a/.", "/..", "/a\u{0}", "/a\u{7}", "/missing/a", "/ä"];
         match self.rng.usize(..odd.len() + 3) {
             index if index < odd.len() => text(&format!("{}{}", self.root, odd[index])),
-            index if index == odd.len() => Arg::Str(None),
+            index if index == odd.len() => ScriptArg::Str(None),
             index if index == odd.len() + 1 => text(""),
             _ => text("nowhere"),
         }
     }
 
-    fn version(&mut self) -> Arg {
-        Arg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
+    fn version(&mut self) -> ScriptArg {
+        ScriptArg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
     }
 
-    fn data(&mut self) -> Arg {
+    fn data(&mut self) -> ScriptArg {
         let data: &[u8] = self.pick(&[b"", b"x", b"data", b"\x00\xff"]);
-        Arg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
+        ScriptArg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
     }
 
-    fn acl(&mut self, in_multi: bool) -> Arg {
+    fn acl(&mut self, in_multi: bool) -> ScriptArg {
         let all = |scheme: &str, id: &str| Acl::new(Perms::ALL, scheme, id);
         let read = Acl::read_only();
         let world_readable = |entry: Acl| [vec![entry], Acl::read_only()].concat();
         if self.rng.u8(..40) == 0 {
-            return Arg::Acl(None);
+            return ScriptArg::Acl(None);
         }
-        Arg::Acl(Some(match self.rng.u8(..32) {
+        ScriptArg::Acl(Some(match self.rng.u8(..32) {
             0 => read,
             1 => world_readable(Acl::creator_all().swap_remove(0)),
             2 => world_readable(all("digest", DIGEST)),
@@ -362,21 +385,21 @@ impl StepGenerator {
     }
 }
 
-fn request_of(op: Op) -> StepAction {
+fn request_of(op: ScriptOp) -> StepAction {
     StepAction::Request(op.into())
 }
 
-fn auth(scheme: Option<&str>, credentials: Option<&str>) -> Op {
+fn auth(scheme: Option<&str>, credentials: Option<&str>) -> ScriptOp {
     let (scheme, credentials) =
         (scheme.map(str::to_owned), credentials.map(|credentials| credentials.as_bytes().to_vec()));
-    Op::new("auth", vec![Arg::Int(0), Arg::Str(scheme), Arg::Data(credentials)])
+    ScriptOp::new("auth", vec![ScriptArg::Int(0), ScriptArg::Str(scheme), ScriptArg::Data(credentials)])
 }
 
-fn kind(client: usize, path: &str) -> WatchKind {
+fn kind(client: usize, path: &str) -> WatchMode {
     let sum = path.bytes().skip_while(|byte| *byte != b'z').map(usize::from).sum::<usize>();
     match (client + sum) % 4 {
-        0 => WatchKind::Persistent,
-        1 => WatchKind::Recursive,
-        _ => WatchKind::OneShot,
+        0 => WatchMode::Persistent,
+        1 => WatchMode::Recursive,
+        _ => WatchMode::OneShot,
     }
 }

@@ -5,7 +5,7 @@
 //! script marks with their name, and a marked step must differ.
 
 use super::line::{FieldValue, TranscriptLine};
-use super::step::{Op, ScriptStep, StepAction};
+use super::step::{ScriptOp, ScriptStep, StepAction};
 use crate::workspace;
 
 /// The path of the list, relative to the workspace root.
@@ -87,7 +87,7 @@ pub fn normalize(pipeline: &[ScriptStep], output: &[TranscriptLine]) -> Vec<Tran
 }
 
 /// Removes the parts of one line that may differ. For the reply to a multi, `ops` lists the multi's operations.
-fn normalize_line(ops: &[Op], mut line: TranscriptLine) -> TranscriptLine {
+fn normalize_line(ops: &[ScriptOp], mut line: TranscriptLine) -> TranscriptLine {
     if line.kind == "event" {
         // The `event-zxid` difference: ZooKeeper 3.8 sends -1 as the zxid of an event.
         line.fields.retain(|(name, _)| name != "zxid");
@@ -110,7 +110,7 @@ fn normalize_line(ops: &[Op], mut line: TranscriptLine) -> TranscriptLine {
 
 /// Returns whether `field` belongs to the `multi-create2` difference: since ZooKeeper 3.8.2, a `create2` inside a multi
 /// returns a `create2` result, which includes the `Stat`.
-fn is_new_in_create2(ops: &[Op], field: &str) -> bool {
+fn is_new_in_create2(ops: &[ScriptOp], field: &str) -> bool {
     let Some((number, field)) = field.split_once('.') else { return false };
     let op = number.parse::<usize>().ok().and_then(|number| ops.get(number.checked_sub(1)?));
     op.is_some_and(|op| op.spec.name == "create2") && !matches!(field, "err" | "again" | "path")
@@ -124,8 +124,7 @@ fn ends_a_session(step: &ScriptStep) -> bool {
 /// Sorts each client's consecutive events and leaves replies in place. This removes the `end-order` difference:
 /// ZooKeeper deletes a closed session's ephemeral znodes in hash table order.
 fn sort_events(lines: &mut [TranscriptLine]) {
-    for run in
-        lines.chunk_by_mut(|one, next| one.session == next.session && one.kind == "event" && next.kind == "event")
+    for run in lines.chunk_by_mut(|one, next| one.client == next.client && one.kind == "event" && next.kind == "event")
     {
         run.sort_unstable();
     }

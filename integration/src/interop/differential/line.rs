@@ -2,13 +2,13 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::text::{self, Token};
+use super::text::{self, ScriptToken};
 
 /// One reply, event or connection change that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TranscriptLine {
     /// The name of the client.
-    pub session: String,
+    pub client: String,
     /// The kind of line, such as `reply`, `event`, `connected` or `closed`.
     pub kind: String,
     /// The fields, in the order of the wire record.
@@ -26,8 +26,8 @@ pub enum FieldValue {
 
 impl TranscriptLine {
     /// Creates a line without fields.
-    pub fn new(session: &str, kind: &str) -> Self {
-        TranscriptLine { session: session.to_owned(), kind: kind.to_owned(), fields: Vec::new() }
+    pub fn new(client: &str, kind: &str) -> Self {
+        TranscriptLine { client: client.to_owned(), kind: kind.to_owned(), fields: Vec::new() }
     }
 
     /// Appends a field with a single value.
@@ -51,28 +51,30 @@ impl TranscriptLine {
     /// Returns a description of the syntax error.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = text::tokens(text)?.into_iter().peekable();
-        let (Some(Token::Word(session)), Some(Token::Word(kind))) = (tokens.next(), tokens.next()) else {
+        let (Some(ScriptToken::Word(client)), Some(ScriptToken::Word(kind))) = (tokens.next(), tokens.next()) else {
             return Err(format!("expected a client name and a line kind: {text}"));
         };
-        let mut line = TranscriptLine::new(&session, &kind);
+        let mut line = TranscriptLine::new(&client, &kind);
         while let Some(token) = tokens.next() {
-            let Token::Word(word) = token else { return Err(format!("expected name=value, found {token:?}: {text}")) };
+            let ScriptToken::Word(word) = token else {
+                return Err(format!("expected name=value, found {token:?}: {text}"));
+            };
             let (name, value) =
                 word.split_once('=').ok_or_else(|| format!("expected name=value, found {word}: {text}"))?;
             let value = if !value.is_empty() {
                 FieldValue::Single(value.to_owned())
-            } else if tokens.next_if_eq(&Token::Bracket('[')).is_some() {
+            } else if tokens.next_if_eq(&ScriptToken::Bracket('[')).is_some() {
                 let mut list = Vec::new();
                 loop {
                     match tokens.next() {
-                        Some(Token::Word(element) | Token::Quoted(element)) => list.push(element),
-                        Some(Token::Bracket(']')) => break,
+                        Some(ScriptToken::Word(element) | ScriptToken::Quoted(element)) => list.push(element),
+                        Some(ScriptToken::Bracket(']')) => break,
                         other => return Err(format!("unexpected {other:?} in a list: {text}")),
                     }
                 }
                 FieldValue::List(list)
             } else {
-                let Some(Token::Quoted(value)) = tokens.next() else {
+                let Some(ScriptToken::Quoted(value)) = tokens.next() else {
                     return Err(format!("{name} has no value: {text}"));
                 };
                 FieldValue::Single(value)
@@ -85,7 +87,7 @@ impl TranscriptLine {
 
 impl Display for TranscriptLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.session, self.kind)?;
+        write!(f, "{} {}", self.client, self.kind)?;
         for (name, value) in &self.fields {
             match value {
                 FieldValue::Single(value) => write!(f, " {name}={}", text::string(Some(value)))?,

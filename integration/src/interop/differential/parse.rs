@@ -24,17 +24,20 @@ use std::vec::IntoIter;
 use menagerie_core::wire::Acl;
 
 use super::schema::{self, RequestField};
-use super::step::{Arg, Connect, Op, Password, Request, Script, ScriptStep, StepAction, ZxidArg};
-use super::text::{self, Token};
+use super::step::{
+    ConnectParams, DifferentialScript, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ScriptStep, StepAction,
+    ZxidArg,
+};
+use super::text::{self, ScriptToken};
 
-type Tokens = Peekable<IntoIter<Token>>;
+type StepTokens = Peekable<IntoIter<ScriptToken>>;
 
 /// Parses a script.
 ///
 /// # Errors
 /// Returns the first syntax error, in the form `line N: description`.
-pub fn script(text: &str) -> Result<Script, String> {
-    let mut script = Script::default();
+pub fn script(text: &str) -> Result<DifferentialScript, String> {
+    let mut script = DifferentialScript::default();
     for (index, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
@@ -60,22 +63,22 @@ pub fn script(text: &str) -> Result<Script, String> {
 /// Returns a description of the syntax error.
 pub fn step(line: &str, number: usize) -> Result<ScriptStep, String> {
     let mut tokens = text::tokens(line)?;
-    let pipelined = tokens.pop_if(|last| *last == Token::Word("&".to_owned())).is_some();
+    let pipelined = tokens.pop_if(|last| *last == ScriptToken::Word("&".to_owned())).is_some();
     let mut tokens = tokens.into_iter().peekable();
-    let mut session = word(&mut tokens)?;
-    let intentional_difference = session.strip_prefix('!').map(str::to_owned);
+    let mut client = word(&mut tokens)?;
+    let intentional_difference = client.strip_prefix('!').map(str::to_owned);
     if intentional_difference.is_some() {
-        session = word(&mut tokens)?;
+        client = word(&mut tokens)?;
     }
     let action = action(&mut tokens)?;
     match tokens.next() {
-        None => Ok(ScriptStep { line: number, intentional_difference, session, action, pipelined }),
+        None => Ok(ScriptStep { line: number, intentional_difference, client, action, pipelined }),
         Some(token) => Err(format!("unexpected trailing {token:?}")),
     }
 }
 
-fn action(tokens: &mut Tokens) -> Result<StepAction, String> {
-    let mut request = Request::from(Op::new("ping", Vec::new()));
+fn action(tokens: &mut StepTokens) -> Result<StepAction, String> {
+    let mut request = ScriptRequest::from(ScriptOp::new("ping", Vec::new()));
     loop {
         let name = word(tokens)?;
         if let Some(xid) = name.strip_prefix("xid=") {
@@ -98,16 +101,16 @@ fn action(tokens: &mut Tokens) -> Result<StepAction, String> {
     }
 }
 
-fn connect(tokens: &mut Tokens, resume: bool) -> Result<Connect, String> {
-    let mut connect = Connect { resume, ..Connect::default() };
+fn connect(tokens: &mut StepTokens, resume: bool) -> Result<ConnectParams, String> {
+    let mut connect = ConnectParams { resume, ..ConnectParams::default() };
     while tokens.peek().is_some() {
         let option = word(tokens)?;
         match option.split_once('=') {
             Some(("timeout", ms)) => connect.timeout_ms = number(ms)?,
             Some(("seen", seen)) => connect.seen = zxid(seen)?,
-            Some(("password", "wrong")) => connect.password = Password::Wrong,
-            Some(("password", "null")) => connect.password = Password::Null,
-            Some(("password", "empty")) => connect.password = Password::Empty,
+            Some(("password", "wrong")) => connect.password = PasswordChoice::Wrong,
+            Some(("password", "null")) => connect.password = PasswordChoice::Null,
+            Some(("password", "empty")) => connect.password = PasswordChoice::Empty,
             Some(("readonly", "absent")) => connect.read_only = None,
             Some(("readonly", byte)) => connect.read_only = Some(number(byte)?),
             _ => return Err(format!("unknown connect option {option}")),
@@ -116,19 +119,19 @@ fn connect(tokens: &mut Tokens, resume: bool) -> Result<Connect, String> {
     Ok(connect)
 }
 
-fn op(name: &str, tokens: &mut Tokens) -> Result<Op, String> {
+fn op(name: &str, tokens: &mut StepTokens) -> Result<ScriptOp, String> {
     let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
     let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
-    Ok(Op { spec, args })
+    Ok(ScriptOp { spec, args })
 }
 
-fn argument(field: RequestField, tokens: &mut Tokens) -> Result<Arg, String> {
+fn argument(field: RequestField, tokens: &mut StepTokens) -> Result<ScriptArg, String> {
     Ok(match field {
-        RequestField::Path | RequestField::Text => Arg::Str(string(tokens)?),
-        RequestField::Data => Arg::Data(data(tokens)?),
-        RequestField::Raw => Arg::Raw(data(tokens)?.unwrap_or_default()),
-        RequestField::Acl => Arg::Acl(acl(tokens)?),
-        RequestField::Watch => Arg::Byte(match word(tokens)?.as_str() {
+        RequestField::Path | RequestField::Text => ScriptArg::Str(string(tokens)?),
+        RequestField::Data => ScriptArg::Data(data(tokens)?),
+        RequestField::Raw => ScriptArg::Raw(data(tokens)?.unwrap_or_default()),
+        RequestField::Acl => ScriptArg::Acl(acl(tokens)?),
+        RequestField::Watch => ScriptArg::Byte(match word(tokens)?.as_str() {
             "-" => 0,
             "watch" => 1,
             other => number(other)?,
@@ -136,65 +139,68 @@ fn argument(field: RequestField, tokens: &mut Tokens) -> Result<Arg, String> {
         RequestField::Named(names) => {
             let word = word(tokens)?;
             let named = names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value);
-            Arg::Int(named.map_or_else(|| number(&word), Ok)?)
+            ScriptArg::Int(named.map_or_else(|| number(&word), Ok)?)
         }
-        RequestField::Int => Arg::Int(number(&word(tokens)?)?),
-        RequestField::Long => Arg::Long(number(&word(tokens)?)?),
-        RequestField::Zxid => Arg::Zxid(zxid(&word(tokens)?)?),
-        RequestField::Paths => Arg::Paths(list(tokens, |token| match token {
-            Token::Word(word) if word == "null" => Ok(None),
-            Token::Word(string) | Token::Quoted(string) => Ok(Some(string)),
-            Token::Bracket(_) => Err("expected a string in the list".to_owned()),
+        RequestField::Int => ScriptArg::Int(number(&word(tokens)?)?),
+        RequestField::Long => ScriptArg::Long(number(&word(tokens)?)?),
+        RequestField::Zxid => ScriptArg::Zxid(zxid(&word(tokens)?)?),
+        RequestField::Paths => ScriptArg::Paths(list(tokens, |token| match token {
+            ScriptToken::Word(word) if word == "null" => Ok(None),
+            ScriptToken::Word(string) | ScriptToken::Quoted(string) => Ok(Some(string)),
+            ScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
         })?),
         RequestField::Ops => {
             let mut ops = Vec::new();
-            while tokens.next_if_eq(&Token::Bracket('(')).is_some() {
+            while tokens.next_if_eq(&ScriptToken::Bracket('(')).is_some() {
                 ops.push(op(&word(tokens)?, tokens)?);
                 expect(tokens, ')')?;
             }
-            Arg::Ops(ops)
+            ScriptArg::Ops(ops)
         }
     })
 }
 
-fn string(tokens: &mut Tokens) -> Result<Option<String>, String> {
+fn string(tokens: &mut StepTokens) -> Result<Option<String>, String> {
     match tokens.next() {
-        Some(Token::Word(word)) if word == "null" => Ok(None),
-        Some(Token::Word(string) | Token::Quoted(string)) => Ok(Some(string)),
+        Some(ScriptToken::Word(word)) if word == "null" => Ok(None),
+        Some(ScriptToken::Word(string) | ScriptToken::Quoted(string)) => Ok(Some(string)),
         other => Err(format!("expected a string, found {other:?}")),
     }
 }
 
-fn data(tokens: &mut Tokens) -> Result<Option<Vec<u8>>, String> {
+fn data(tokens: &mut StepTokens) -> Result<Option<Vec<u8>>, String> {
     match tokens.next() {
-        Some(Token::Word(word)) if word == "null" => Ok(None),
-        Some(Token::Word(word)) => text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}")),
-        Some(Token::Quoted(string)) => Ok(Some(string.into_bytes())),
+        Some(ScriptToken::Word(word)) if word == "null" => Ok(None),
+        Some(ScriptToken::Word(word)) => text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}")),
+        Some(ScriptToken::Quoted(string)) => Ok(Some(string.into_bytes())),
         other => Err(format!("expected data, found {other:?}")),
     }
 }
 
-fn acl(tokens: &mut Tokens) -> Result<Option<Vec<Acl>>, String> {
-    if tokens.next_if_eq(&Token::Word("open".to_owned())).is_some() {
+fn acl(tokens: &mut StepTokens) -> Result<Option<Vec<Acl>>, String> {
+    if tokens.next_if_eq(&ScriptToken::Word("open".to_owned())).is_some() {
         return Ok(Some(Acl::open()));
     }
     list(tokens, |token| match token {
-        Token::Word(entry) | Token::Quoted(entry) => {
+        ScriptToken::Word(entry) | ScriptToken::Quoted(entry) => {
             text::parse_acl_entry(&entry).ok_or(format!("expected scheme:id:perms, found {entry}"))
         }
-        Token::Bracket(_) => Err("expected an ACL entry".to_owned()),
+        ScriptToken::Bracket(_) => Err("expected an ACL entry".to_owned()),
     })
 }
 
-fn list<T>(tokens: &mut Tokens, element: impl Fn(Token) -> Result<T, String>) -> Result<Option<Vec<T>>, String> {
-    if tokens.next_if_eq(&Token::Word("null".to_owned())).is_some() {
+fn list<T>(
+    tokens: &mut StepTokens,
+    element: impl Fn(ScriptToken) -> Result<T, String>,
+) -> Result<Option<Vec<T>>, String> {
+    if tokens.next_if_eq(&ScriptToken::Word("null".to_owned())).is_some() {
         return Ok(None);
     }
     expect(tokens, '[')?;
     let mut elements = Vec::new();
     loop {
         match tokens.next() {
-            Some(Token::Bracket(']')) => return Ok(Some(elements)),
+            Some(ScriptToken::Bracket(']')) => return Ok(Some(elements)),
             Some(token) => elements.push(element(token)?),
             None => return Err("a list is not closed".to_owned()),
         }
@@ -209,16 +215,16 @@ fn zxid(word: &str) -> Result<ZxidArg, String> {
     }
 }
 
-fn word(tokens: &mut Tokens) -> Result<String, String> {
+fn word(tokens: &mut StepTokens) -> Result<String, String> {
     match tokens.next() {
-        Some(Token::Word(word)) => Ok(word),
+        Some(ScriptToken::Word(word)) => Ok(word),
         other => Err(format!("expected a word, found {other:?}")),
     }
 }
 
-fn expect(tokens: &mut Tokens, bracket: char) -> Result<(), String> {
+fn expect(tokens: &mut StepTokens, bracket: char) -> Result<(), String> {
     match tokens.next() {
-        Some(Token::Bracket(found)) if found == bracket => Ok(()),
+        Some(ScriptToken::Bracket(found)) if found == bracket => Ok(()),
         other => Err(format!("expected {bracket}, found {other:?}")),
     }
 }

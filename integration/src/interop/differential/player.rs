@@ -12,12 +12,12 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{ReplyHeader, xid};
 
-use super::canonical::Canonicalizer;
+use super::canonical::ReplyCanonicalizer;
 use super::decode;
 use super::encode::{self, ZxidContext};
 use super::line::TranscriptLine;
 use super::schema::{self, OpSpec};
-use super::step::{Connect, Op, Request, ScriptStep, StepAction};
+use super::step::{ConnectParams, ScriptOp, ScriptRequest, ScriptStep, StepAction};
 use crate::harness::four_letter::{self, ServerHealth};
 use crate::harness::raw::{RawConnection, is_hang_up};
 
@@ -26,13 +26,13 @@ use crate::harness::raw::{RawConnection, is_hang_up};
 pub struct ScriptPlayer {
     port: u16,
     clients: BTreeMap<String, ScriptClient>,
-    recorder: Recorder,
+    recorder: TranscriptRecorder,
 }
 
 /// The lines that the clients have received, and the state for decoding further frames.
 #[derive(Debug)]
-struct Recorder {
-    canonicalizer: Canonicalizer,
+struct TranscriptRecorder {
+    canonicalizer: ReplyCanonicalizer,
     output: Vec<TranscriptLine>,
 }
 
@@ -59,14 +59,18 @@ impl ScriptPlayer {
     pub fn new(port: u16) -> io::Result<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
         let now_ms = i64::try_from(now.as_millis()).map_err(io::Error::other)?;
-        let canonicalizer = Canonicalizer::new(last_zxid(port)?, now_ms);
-        Ok(ScriptPlayer { port, clients: BTreeMap::new(), recorder: Recorder { canonicalizer, output: Vec::new() } })
+        let canonicalizer = ReplyCanonicalizer::new(last_zxid(port)?, now_ms);
+        Ok(ScriptPlayer {
+            port,
+            clients: BTreeMap::new(),
+            recorder: TranscriptRecorder { canonicalizer, output: Vec::new() },
+        })
     }
 
     /// Starts a step without waiting for a reply.
     pub fn begin(&mut self, step: &ScriptStep) -> io::Result<()> {
         let base = self.recorder.canonicalizer.base();
-        let client = self.clients.entry(step.session.clone()).or_default();
+        let client = self.clients.entry(step.client.clone()).or_default();
         let zxids = ZxidContext { base, seen: client.last_zxid };
         match &step.action {
             StepAction::Connect(connect) => client.connect(self.port, connect, zxids),
@@ -84,8 +88,8 @@ impl ScriptPlayer {
 
     /// Waits for the step's reply or events, unless the step is pipelined.
     pub fn finish(&mut self, step: &ScriptStep) -> io::Result<()> {
-        let Some(client) = self.clients.get_mut(&step.session) else { return Ok(()) };
-        let (recorder, name) = (&mut self.recorder, step.session.as_str());
+        let Some(client) = self.clients.get_mut(&step.client) else { return Ok(()) };
+        let (recorder, name) = (&mut self.recorder, step.client.as_str());
         match &step.action {
             _ if step.pipelined => Ok(()),
             StepAction::Connect(_) => client.read_connect_response(recorder, name),
@@ -102,8 +106,11 @@ impl ScriptPlayer {
 
     /// Sends a ping on every idle connection. Events that the last step triggered arrive before the ping's reply.
     pub fn begin_collect(&mut self) {
-        let ping =
-            encode::request(&Request::from(Op::new("ping", Vec::new())), xid::PING, ZxidContext { base: 0, seen: 0 });
+        let ping = encode::request(
+            &ScriptRequest::from(ScriptOp::new("ping", Vec::new())),
+            xid::PING,
+            ZxidContext { base: 0, seen: 0 },
+        );
         for client in self.clients.values_mut().filter(|client| client.is_idle()) {
             if let Some(connection) = client.connection.as_mut() {
                 // If the server has closed the connection, the next read reports it.
@@ -166,18 +173,18 @@ impl ScriptClient {
     }
 
     /// Closes the session, first resuming it on a new connection if the current one is unusable.
-    fn close_session(&mut self, port: u16, recorder: &mut Recorder, name: &str) -> io::Result<()> {
+    fn close_session(&mut self, port: u16, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let zxids = ZxidContext { base: 0, seen: 0 };
         if !self.is_idle() {
-            let resume = Connect { resume: true, ..Connect::default() };
+            let resume = ConnectParams { resume: true, ..ConnectParams::default() };
             self.connect(port, &resume, zxids)?;
             self.read_connect_response(recorder, name)?;
         }
-        self.send_request(&Request::from(Op::new("closeSession", Vec::new())), zxids);
+        self.send_request(&ScriptRequest::from(ScriptOp::new("closeSession", Vec::new())), zxids);
         self.read_replies(recorder, name)
     }
 
-    fn connect(&mut self, port: u16, connect: &Connect, zxids: ZxidContext) -> io::Result<()> {
+    fn connect(&mut self, port: u16, connect: &ConnectParams, zxids: ZxidContext) -> io::Result<()> {
         let mut connection = RawConnection::open(port)?;
         connection.send_bytes(&encode::connect(connect, self.session, &self.password, zxids))?;
         if connect.resume {
@@ -188,7 +195,7 @@ impl ScriptClient {
         Ok(())
     }
 
-    fn send_request(&mut self, request: &Request, zxids: ZxidContext) {
+    fn send_request(&mut self, request: &ScriptRequest, zxids: ZxidContext) {
         let xid = request.xid.or(request.op.spec.xid).unwrap_or_else(|| {
             self.next_xid += 1;
             self.next_xid
@@ -205,7 +212,7 @@ impl ScriptClient {
     }
 
     /// Waits for the connect response.
-    fn read_connect_response(&mut self, recorder: &mut Recorder, name: &str) -> io::Result<()> {
+    fn read_connect_response(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let Some(frame) = self.frame()? else {
             recorder.output.push(TranscriptLine::new(name, "closed"));
             return Ok(());
@@ -228,7 +235,7 @@ impl ScriptClient {
     }
 
     /// Reads until every outstanding request has a reply or the connection closes.
-    fn read_replies(&mut self, recorder: &mut Recorder, name: &str) -> io::Result<()> {
+    fn read_replies(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let Some(last) = self.pending.back().copied() else { return Ok(()) };
         while self.connection.is_some() && self.pending.contains(&last) {
             let from = recorder.output.len();
@@ -247,7 +254,7 @@ impl ScriptClient {
     /// Reads until `is_last` accepts a line or the server closes the connection.
     fn read_until(
         &mut self,
-        recorder: &mut Recorder,
+        recorder: &mut TranscriptRecorder,
         name: &str,
         is_last: impl Fn(&TranscriptLine) -> bool,
     ) -> io::Result<()> {
@@ -302,7 +309,7 @@ impl ScriptClient {
     }
 
     /// Waits for the server to close the connections whose session was resumed elsewhere.
-    fn await_old_disconnects(&mut self, recorder: &mut Recorder, name: &str) -> io::Result<()> {
+    fn await_old_disconnects(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         for old in self.old_connections.drain(..) {
             old.wait_for_hang_up()?;
             recorder.output.push(TranscriptLine::new(name, "old-closed"));

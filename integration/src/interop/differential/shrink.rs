@@ -2,16 +2,16 @@
 
 use std::io;
 
-use super::compare::Mismatch;
-use super::step::{Arg, ScriptStep, StepAction};
+use super::compare::StepMismatch;
+use super::step::{ScriptArg, ScriptStep, StepAction};
 
 /// Removes steps for as long as `differs` still finds a mismatch: first large chunks, then single steps, then
 /// operations of multis. Returns the remaining steps, which end at the mismatch, and the mismatch.
 pub fn shrink(
     mut steps: Vec<ScriptStep>,
-    mut last: Mismatch,
-    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<Mismatch>>,
-) -> io::Result<(Vec<ScriptStep>, Mismatch)> {
+    mut last: StepMismatch,
+    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<StepMismatch>>,
+) -> io::Result<(Vec<ScriptStep>, StepMismatch)> {
     steps.truncate(last.index + 1);
     let mut chunk_len = steps.len().div_ceil(2);
     while chunk_len > 0 {
@@ -47,8 +47,8 @@ pub fn shrink(
 fn try_simplify(
     steps: &[ScriptStep],
     index: usize,
-    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<Mismatch>>,
-) -> io::Result<Option<(Vec<ScriptStep>, Mismatch)>> {
+    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<StepMismatch>>,
+) -> io::Result<Option<(Vec<ScriptStep>, StepMismatch)>> {
     for simpler in simpler(&steps[index]) {
         let mut candidate = steps.to_vec();
         candidate[index] = simpler;
@@ -66,13 +66,13 @@ fn simpler(step: &ScriptStep) -> Vec<ScriptStep> {
         simpler.push(ScriptStep { pipelined: false, ..step.clone() });
     }
     if let StepAction::Request(request) = &step.action
-        && let [Arg::Ops(ops)] = request.op.args.as_slice()
+        && let [ScriptArg::Ops(ops)] = request.op.args.as_slice()
     {
         for left_out in 0..ops.len() {
             let mut fewer = ops.clone();
             fewer.remove(left_out);
             let mut request = request.clone();
-            request.op.args = vec![Arg::Ops(fewer)];
+            request.op.args = vec![ScriptArg::Ops(fewer)];
             simpler.push(ScriptStep { action: StepAction::Request(request), ..step.clone() });
         }
     }
@@ -86,11 +86,11 @@ mod tests {
     use super::*;
 
     /// Simulates a mismatch that needs two steps, and one particular operation of the second.
-    fn differs(steps: &[ScriptStep]) -> Option<Mismatch> {
+    fn differs(steps: &[ScriptStep]) -> Option<StepMismatch> {
         let made = steps.iter().position(|step| step.to_string() == "a delete /x any")?;
         let seen =
             steps.iter().skip(made).position(|step| step.ops().iter().any(|op| op.to_string() == "check /y 1"))?;
-        Some(Mismatch { index: made + seen, output: [Vec::new(), Vec::new()] })
+        Some(StepMismatch { index: made + seen, output: [Vec::new(), Vec::new()] })
     }
 
     #[test]

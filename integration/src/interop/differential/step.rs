@@ -9,7 +9,7 @@ use super::text;
 
 /// A differential test: the server settings and the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Script {
+pub struct DifferentialScript {
     /// The `zoo.cfg` settings, as keys and values.
     pub settings: Vec<(String, String)>,
     /// The steps, in execution order.
@@ -24,7 +24,7 @@ pub struct ScriptStep {
     /// The name of the intentional difference that this step shows.
     pub intentional_difference: Option<String>,
     /// The name of the client.
-    pub session: String,
+    pub client: String,
     /// The action to perform.
     pub action: StepAction,
     /// Whether the client sends its next step without waiting for this step's reply.
@@ -35,9 +35,9 @@ pub struct ScriptStep {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StepAction {
     /// Open a connection and send a connect request.
-    Connect(Connect),
+    Connect(ConnectParams),
     /// Send a request.
-    Request(Request),
+    Request(ScriptRequest),
     /// Close the connection without closing the session.
     Drop,
     /// Wait for this many events.
@@ -46,7 +46,7 @@ pub enum StepAction {
 
 /// The parameters of a connect request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Connect {
+pub struct ConnectParams {
     /// The requested session timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The value of `lastZxidSeen`.
@@ -54,14 +54,14 @@ pub struct Connect {
     /// Whether to resume the client's session instead of opening a new one.
     pub resume: bool,
     /// The password to send.
-    pub password: Password,
+    pub password: PasswordChoice,
     /// The trailing read-only byte, which old clients omit.
     pub read_only: Option<u8>,
 }
 
 /// The choice of password in a connect request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Password {
+pub enum PasswordChoice {
     /// The session's password, or zeros for a new session.
     Own,
     /// The session's password with the lowest bit of each byte flipped.
@@ -74,9 +74,9 @@ pub enum Password {
 
 /// A request in a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Request {
+pub struct ScriptRequest {
     /// The operation and its arguments.
-    pub op: Op,
+    pub op: ScriptOp,
     /// An xid to send instead of the default.
     pub xid: Option<i32>,
     /// The number of bytes to drop from the end of the request.
@@ -85,16 +85,16 @@ pub struct Request {
 
 /// An operation with its arguments, one for each field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Op {
+pub struct ScriptOp {
     /// The operation's wire format.
     pub spec: &'static OpSpec,
     /// The arguments.
-    pub args: Vec<Arg>,
+    pub args: Vec<ScriptArg>,
 }
 
 /// An argument of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Arg {
+pub enum ScriptArg {
     /// A nullable string.
     Str(Option<String>),
     /// A nullable buffer.
@@ -112,7 +112,7 @@ pub enum Arg {
     /// A nullable list of nullable strings.
     Paths(Option<Vec<Option<String>>>),
     /// The operations of a multi.
-    Ops(Vec<Op>),
+    Ops(Vec<ScriptOp>),
     /// Raw bytes, without a length prefix.
     Raw(Vec<u8>),
 }
@@ -128,46 +128,46 @@ pub enum ZxidArg {
     Seen,
 }
 
-impl Default for Connect {
+impl Default for ConnectParams {
     fn default() -> Self {
-        Connect {
+        ConnectParams {
             timeout_ms: 60_000,
             seen: ZxidArg::Exactly(0),
             resume: false,
-            password: Password::Own,
+            password: PasswordChoice::Own,
             read_only: Some(0),
         }
     }
 }
 
-impl Op {
+impl ScriptOp {
     /// Creates an operation from its name and arguments.
     ///
     /// # Panics
     /// If the name is unknown. Callers pass literal names.
-    pub fn new(name: &str, args: Vec<Arg>) -> Self {
+    pub fn new(name: &str, args: Vec<ScriptArg>) -> Self {
         match schema::by_name(name) {
-            Some(spec) => Op { spec, args },
+            Some(spec) => ScriptOp { spec, args },
             None => unreachable!("unknown operation {name}"),
         }
     }
 }
 
-impl From<Op> for Request {
-    fn from(op: Op) -> Self {
-        Request { op, xid: None, cut: 0 }
+impl From<ScriptOp> for ScriptRequest {
+    fn from(op: ScriptOp) -> Self {
+        ScriptRequest { op, xid: None, cut: 0 }
     }
 }
 
 impl ScriptStep {
     /// Creates a step that has no source line.
-    pub fn new(session: &str, action: StepAction) -> Self {
-        ScriptStep { line: 0, intentional_difference: None, session: session.to_owned(), action, pipelined: false }
+    pub fn new(client: &str, action: StepAction) -> Self {
+        ScriptStep { line: 0, intentional_difference: None, client: client.to_owned(), action, pipelined: false }
     }
 
     /// Creates a request step that has no source line.
-    pub fn request(session: &str, op: Op) -> Self {
-        Self::new(session, StepAction::Request(op.into()))
+    pub fn request(client: &str, op: ScriptOp) -> Self {
+        Self::new(client, StepAction::Request(op.into()))
     }
 
     /// Returns the name of the operation, or `None` if the step is not a request.
@@ -176,16 +176,16 @@ impl ScriptStep {
     }
 
     /// Returns the operations of the step's multi, or else its single operation.
-    pub fn ops(&self) -> &[Op] {
+    pub fn ops(&self) -> &[ScriptOp] {
         let StepAction::Request(request) = &self.action else { return &[] };
         match request.op.args.as_slice() {
-            [Arg::Ops(ops)] => ops,
+            [ScriptArg::Ops(ops)] => ops,
             _ => std::slice::from_ref(&request.op),
         }
     }
 }
 
-impl Display for Script {
+impl Display for DifferentialScript {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (key, value) in &self.settings {
             writeln!(f, "server {key}={value}")?;
@@ -199,7 +199,7 @@ impl Display for ScriptStep {
         if let Some(intentional_difference) = &self.intentional_difference {
             write!(f, "!{intentional_difference} ")?;
         }
-        write!(f, "{} {}{}", self.session, self.action, if self.pipelined { " &" } else { "" })
+        write!(f, "{} {}{}", self.client, self.action, if self.pipelined { " &" } else { "" })
     }
 }
 
@@ -207,7 +207,7 @@ impl Display for StepAction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             StepAction::Connect(connect) => connect.fmt(f),
-            StepAction::Request(Request { op, xid, cut }) => {
+            StepAction::Request(ScriptRequest { op, xid, cut }) => {
                 if let Some(xid) = xid {
                     write!(f, "xid={xid} ")?;
                 }
@@ -222,9 +222,9 @@ impl Display for StepAction {
     }
 }
 
-impl Display for Connect {
+impl Display for ConnectParams {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let defaults = Connect::default();
+        let defaults = ConnectParams::default();
         f.write_str(if self.resume { "resume" } else { "connect" })?;
         if self.timeout_ms != defaults.timeout_ms {
             write!(f, " timeout={}", self.timeout_ms)?;
@@ -233,10 +233,10 @@ impl Display for Connect {
             write!(f, " seen={}", self.seen)?;
         }
         match self.password {
-            Password::Own => {}
-            Password::Wrong => f.write_str(" password=wrong")?,
-            Password::Null => f.write_str(" password=null")?,
-            Password::Empty => f.write_str(" password=empty")?,
+            PasswordChoice::Own => {}
+            PasswordChoice::Wrong => f.write_str(" password=wrong")?,
+            PasswordChoice::Null => f.write_str(" password=null")?,
+            PasswordChoice::Empty => f.write_str(" password=empty")?,
         }
         match self.read_only {
             Some(0) => Ok(()),
@@ -246,7 +246,7 @@ impl Display for Connect {
     }
 }
 
-impl Display for Op {
+impl Display for ScriptOp {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(self.spec.name)?;
         for (field, arg) in self.spec.request.iter().zip(&self.args) {
@@ -270,27 +270,27 @@ impl Display for ZxidArg {
     }
 }
 
-fn argument(field: RequestField, arg: &Arg) -> String {
+fn argument(field: RequestField, arg: &ScriptArg) -> String {
     match arg {
-        Arg::Str(string) => text::string(string.as_deref()),
-        Arg::Data(data) => text::data(data.as_deref()),
-        Arg::Raw(bytes) => text::data(Some(bytes)),
-        Arg::Acl(acl) => text::acl(acl.as_deref()),
-        Arg::Byte(0) => "-".to_owned(),
-        Arg::Byte(1) => "watch".to_owned(),
-        Arg::Byte(byte) => byte.to_string(),
-        Arg::Int(number) => {
+        ScriptArg::Str(string) => text::string(string.as_deref()),
+        ScriptArg::Data(data) => text::data(data.as_deref()),
+        ScriptArg::Raw(bytes) => text::data(Some(bytes)),
+        ScriptArg::Acl(acl) => text::acl(acl.as_deref()),
+        ScriptArg::Byte(0) => "-".to_owned(),
+        ScriptArg::Byte(1) => "watch".to_owned(),
+        ScriptArg::Byte(byte) => byte.to_string(),
+        ScriptArg::Int(number) => {
             let RequestField::Named(names) = field else { return number.to_string() };
             let name = names.iter().find(|(_, value)| value == number);
             name.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
         }
-        Arg::Long(number) => number.to_string(),
-        Arg::Zxid(zxid) => zxid.to_string(),
-        Arg::Paths(None) => "null".to_owned(),
-        Arg::Paths(Some(paths)) => {
+        ScriptArg::Long(number) => number.to_string(),
+        ScriptArg::Zxid(zxid) => zxid.to_string(),
+        ScriptArg::Paths(None) => "null".to_owned(),
+        ScriptArg::Paths(Some(paths)) => {
             let paths: Vec<String> = paths.iter().map(|path| text::string(path.as_deref())).collect();
             format!("[{}]", paths.join(" "))
         }
-        Arg::Ops(ops) => ops.iter().map(|op| format!("({op})")).collect::<Vec<_>>().join(" "),
+        ScriptArg::Ops(ops) => ops.iter().map(|op| format!("({op})")).collect::<Vec<_>>().join(" "),
     }
 }

@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 
 use super::compare::Transcript;
 use super::line::TranscriptLine;
-use super::step::Script;
+use super::step::DifferentialScript;
 
 const MENAGERIE_MARKER: &str = "menagerie:";
 
@@ -26,7 +26,7 @@ pub struct RecordedTranscripts {
 }
 
 /// Formats the output of both servers as a transcript file.
-pub fn print(script: &Script, zookeeper: &Transcript, menagerie: &Transcript) -> String {
+pub fn print(script: &DifferentialScript, zookeeper: &Transcript, menagerie: &Transcript) -> String {
     let mut text =
         String::from("# Recorded from Apache ZooKeeper 3.8.0 by `differential record`; never edited by hand.\n");
     for ((step, zookeeper), menagerie) in script.steps.iter().zip(zookeeper).zip(menagerie) {
@@ -50,7 +50,7 @@ fn push(text: &mut String, output: &[TranscriptLine]) {
 ///
 /// # Errors
 /// The file was recorded for different steps, or has a malformed line.
-pub fn parse(script: &Script, text: &str) -> Result<RecordedTranscripts, String> {
+pub fn parse(script: &DifferentialScript, text: &str) -> Result<RecordedTranscripts, String> {
     let mut recorded = RecordedTranscripts::default();
     let mut lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).peekable();
     for step in &script.steps {

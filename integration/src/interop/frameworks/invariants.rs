@@ -71,16 +71,16 @@ pub fn handovers(lines: &[JournalLine]) -> (usize, usize) {
 /// Counts the items delivered to a process other than their producer, and how many of them crossed between Java and
 /// Rust. An item's name starts with its producer's name.
 pub fn cross_deliveries(lines: &[JournalLine]) -> (usize, usize) {
-    matching_lines(lines, JournalEvent::Begin)
+    count_crossings(lines, JournalEvent::Begin)
 }
 
-/// Counts the observations of another process's instance, and how many of them crossed between Java and Rust. A
-/// generation's name starts with its publisher's name.
+/// Counts the observations of another process's service instance, and how many of them crossed between Java and Rust.
+/// The subject of each observation starts with the name of the publishing process.
 pub fn cross_observations(lines: &[JournalLine]) -> (usize, usize) {
-    matching_lines(lines, JournalEvent::Seen)
+    count_crossings(lines, JournalEvent::Seen)
 }
 
-fn matching_lines(lines: &[JournalLine], event: JournalEvent) -> (usize, usize) {
+fn count_crossings(lines: &[JournalLine], event: JournalEvent) -> (usize, usize) {
     let matching_lines = || lines.iter().filter(|line| line.event == event);
     let all = matching_lines().filter(|line| line.subject.split('/').next() != Some(line.process.as_str())).count();
     (all, matching_lines().filter(|line| side(&line.subject) != line.side()).count())

@@ -89,11 +89,11 @@ impl FromStr for JournalLine {
 
 /// A handle for appending to the journal.
 #[derive(Debug)]
-pub struct Journal {
+pub struct JournalWriter {
     file: File,
 }
 
-impl Journal {
+impl JournalWriter {
     /// Opens or creates the journal in `folder`.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let file = File::options().create(true).append(true).open(folder.join(FILE))?;
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn line_round_trips_through_the_file() {
         let folder = tempfile::tempdir().unwrap();
-        let mut journal = Journal::open(folder.path()).unwrap();
+        let mut journal = JournalWriter::open(folder.path()).unwrap();
         let mut reader = JournalReader::open(folder.path()).unwrap();
         journal.write(JournalEvent::Begin, "java-0.1", "read", 7).unwrap();
         journal.file.write_all(b"end java-0.1 re").unwrap();

@@ -29,11 +29,11 @@ const KAZOO_PEER: &str = include_str!("kazoo_peer.py");
 /// The interpreter for which Debian installs its Python packages.
 const PYTHON: &str = "/usr/bin/python3";
 
-/// Curator 5.4.0, on top of ZooKeeper's Java client.
+/// An installation of Curator 5.4.0 and ZooKeeper's Java client, with which tests run Curator programs.
 #[derive(Clone, Debug)]
-pub struct Curator(ZooKeeperInstall);
+pub struct CuratorInstall(ZooKeeperInstall);
 
-impl Curator {
+impl CuratorInstall {
     const REQUIREMENT: &str = "curator";
     const JARS: [&str; 8] = [
         "curator-recipes.jar",
@@ -51,7 +51,7 @@ impl Curator {
     pub fn find() -> io::Result<Option<Self>> {
         let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(None) };
         match Self::JARS.iter().map(|name| Path::new(JAR_DIR).join(name)).find(|jar| !jar.exists()) {
-            None => Ok(Some(Curator(zookeeper))),
+            None => Ok(Some(CuratorInstall(zookeeper))),
             Some(jar) => {
                 let packages = "libcurator-recipes-java, libcurator-discovery-java";
                 let reason = format!("{} is missing (install the Debian packages {packages})", jar.display());
@@ -61,13 +61,13 @@ impl Curator {
     }
 
     /// Configures the JVM for benchmarks; see [`ZooKeeperInstall::for_benchmarks`].
-    pub fn measured(self) -> Self {
-        Curator(self.0.for_benchmarks())
+    pub fn for_benchmarks(self) -> Self {
+        CuratorInstall(self.0.for_benchmarks())
     }
 
     /// Runs two clients through locks, elections, counters, barriers, queues, caches and groups, and returns their
     /// output lines.
-    pub fn session(&self, hosts: &str) -> io::Result<Vec<String>> {
+    pub fn run_recipes(&self, hosts: &str) -> io::Result<Vec<String>> {
         output_lines(self.program("CuratorSession", CURATOR_SESSION)?.arg(hosts))
     }
 
@@ -104,11 +104,11 @@ impl Curator {
     }
 }
 
-/// Kazoo 2.8.0.
+/// An installation of Kazoo 2.8.0, with which tests run Kazoo programs.
 #[derive(Clone, Copy, Debug)]
-pub struct Kazoo;
+pub struct KazooInstall;
 
-impl Kazoo {
+impl KazooInstall {
     const REQUIREMENT: &str = "kazoo";
 
     /// Checks that Python can import Kazoo. If not, reports the test as skipped and returns `None`, or fails if
@@ -118,7 +118,7 @@ impl Kazoo {
         // Import a submodule: the folder `integration/kazoo` would satisfy a bare `import kazoo`.
         import.args(["-c", "import kazoo.client"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if import.status().is_ok_and(|status| status.success()) {
-            return Ok(Some(Kazoo));
+            return Ok(Some(KazooInstall));
         }
         let reason = format!("{PYTHON} cannot import kazoo (install the Debian package python3-kazoo)");
         requirement::skip_or_fail(Self::REQUIREMENT, &reason).map(|()| None)
@@ -126,12 +126,12 @@ impl Kazoo {
 
     /// Runs two clients through locks, elections, barriers, queues, counters, parties and watches, and returns their
     /// output lines.
-    pub fn session(&self, hosts: &str) -> io::Result<Vec<String>> {
-        self.secure_session(hosts, &[])
+    pub fn run_recipes(&self, hosts: &str) -> io::Result<Vec<String>> {
+        self.run_recipes_over_tls(hosts, &[])
     }
 
-    /// Like `session`, but over TLS. `files` are the CA certificate, and the client's certificate with its key.
-    pub fn secure_session(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
+    /// Like `run_recipes`, but over TLS. `files` are the CA certificate, and the client's certificate with its key.
+    pub fn run_recipes_over_tls(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
         let folder = tempfile::tempdir()?;
         let source = folder.path().join("kazoo_session.py");
         fs::write(&source, KAZOO_SESSION)?;

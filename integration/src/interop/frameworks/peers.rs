@@ -1,4 +1,4 @@
-//! Runs Curator processes and Menagerie processes that contend on one recipe and write to a shared [`Journal`].
+//! Runs Curator processes and Menagerie processes that contend on one recipe and write to a shared [`JournalWriter`].
 //!
 //! Any process can be killed and restarted. Dropping the group kills all of its processes.
 
@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::Curator;
-use super::journal::{Journal, JournalEvent, JournalLine, JournalReader};
+use super::CuratorInstall;
+use super::journal::{JournalEvent, JournalLine, JournalReader, JournalWriter};
 use crate::harness::process::KillOnDrop;
 use crate::harness::wait;
 
@@ -24,28 +24,28 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A group of contending Java and Rust processes, with their shared folder and journal.
 #[derive(Debug)]
-pub struct PeerGroup {
+pub struct RecipePeerGroup {
     /// Declared before `folder`, so that the processes are killed before it is removed.
-    peers: Vec<PeerProcess>,
-    curator: Curator,
+    peers: Vec<RecipePeerProcess>,
+    curator: CuratorInstall,
     /// The path of the `harness` binary.
     harness_binary: PathBuf,
     recipe: &'static str,
     hosts: String,
     folder: TempDir,
-    journal: Journal,
+    journal: JournalWriter,
     reader: JournalReader,
 }
 
 #[derive(Debug)]
-struct PeerProcess {
+struct RecipePeerProcess {
     is_java: bool,
     number: usize,
     incarnation: usize,
     child: KillOnDrop,
 }
 
-impl PeerProcess {
+impl RecipePeerProcess {
     fn name(&self) -> String {
         name(self.is_java, self.number, self.incarnation)
     }
@@ -55,18 +55,23 @@ fn name(is_java: bool, number: usize, incarnation: usize) -> String {
     format!("{}-{number}.{incarnation}", if is_java { "java" } else { "rust" })
 }
 
-impl PeerGroup {
+impl RecipePeerGroup {
     /// Starts two Curator processes and two Menagerie processes.
-    pub fn start(curator: &Curator, harness_binary: &Path, recipe: &'static str, hosts: String) -> io::Result<Self> {
+    pub fn start(
+        curator: &CuratorInstall,
+        harness_binary: &Path,
+        recipe: &'static str,
+        hosts: String,
+    ) -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let journal = Journal::open(folder.path())?;
+        let journal = JournalWriter::open(folder.path())?;
         let reader = JournalReader::open(folder.path())?;
         let (curator, harness_binary) = (curator.clone(), harness_binary.to_owned());
         let mut group = Self { peers: Vec::new(), curator, harness_binary, recipe, hosts, folder, journal, reader };
         for number in 0..2 * PEERS_PER_SIDE {
             let (is_java, number) = (number.is_multiple_of(2), number / 2);
             let child = group.spawn(is_java, &name(is_java, number, 0))?;
-            group.peers.push(PeerProcess { is_java, number, incarnation: 0, child });
+            group.peers.push(RecipePeerProcess { is_java, number, incarnation: 0, child });
         }
         Ok(group)
     }
@@ -104,7 +109,7 @@ impl PeerGroup {
 
     /// Waits until every process has held the resource since its last restart.
     pub fn wait_for_all(&mut self) -> io::Result<()> {
-        let names: Vec<String> = self.peers.iter().map(PeerProcess::name).collect();
+        let names: Vec<String> = self.peers.iter().map(RecipePeerProcess::name).collect();
         self.wait_until("every process has held the resource", |lines| {
             let has_held =
                 |name: &String| lines.iter().any(|line| line.event == JournalEvent::Begin && line.process == *name);
@@ -160,7 +165,7 @@ impl PeerGroup {
     fn error(&self, reason: &str) -> io::Error {
         let output =
             |name: &str| fs::read_to_string(self.folder.path().join(format!("output-{name}"))).unwrap_or_default();
-        let all = self.peers.iter().map(PeerProcess::name).map(|name| (output(&name), name));
+        let all = self.peers.iter().map(RecipePeerProcess::name).map(|name| (output(&name), name));
         let output: Vec<String> = all.map(|(output, name)| format!("\n--- output of {name}:\n{output}")).collect();
         io::Error::other(format!("{reason}{}", output.concat()))
     }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{History, Violation};
-use crate::scenarios::history::{Event, HistoryLine};
+use super::{RecipeHistory, RecipeViolation};
+use crate::scenarios::history::{HistoryEvent, HistoryLine};
 
 /// A recorded call, with its result if it succeeded.
 #[derive(Clone, Copy, Debug)]
@@ -17,12 +17,14 @@ pub struct RecordedCall<'a> {
 }
 
 /// Returns all calls on `subject`, by id.
-pub fn of<'a>(history: &'a History, subject: &'a str) -> BTreeMap<i64, RecordedCall<'a>> {
+pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, RecordedCall<'a>> {
     let mut calls = BTreeMap::new();
     for line in history.about(subject) {
         match line.event {
-            Event::Invoked { id, value } => drop(calls.insert(id, RecordedCall { invoked: line, value, done: None })),
-            Event::Done { id, value } => {
+            HistoryEvent::Invoked { id, value } => {
+                calls.insert(id, RecordedCall { invoked: line, value, done: None });
+            }
+            HistoryEvent::Done { id, value } => {
                 if let Some(call) = calls.get_mut(&id) {
                     call.done = Some((line, value));
                 }
@@ -37,13 +39,13 @@ pub fn of<'a>(history: &'a History, subject: &'a str) -> BTreeMap<i64, RecordedC
 ///
 /// # Errors
 /// Two calls returned the same result.
-pub fn check_unique(history: &History, subject: &str) -> Result<usize, Violation> {
+pub fn check_unique(history: &RecipeHistory, subject: &str) -> Result<usize, RecipeViolation> {
     let mut seen: BTreeMap<i64, &HistoryLine> = BTreeMap::new();
     for (line, value) in of(history, subject).into_values().filter_map(|call| call.done) {
         if let Some(first) = seen.insert(value, line) {
             let message = format!("{} and {} both got {value}", first.client, line.client);
             let interval = (first.at.min(line.at), first.at.max(line.at));
-            return Err(Violation { message, subject: subject.to_owned(), interval });
+            return Err(RecipeViolation { message, subject: subject.to_owned(), interval });
         }
     }
     Ok(seen.len())
@@ -53,18 +55,18 @@ pub fn check_unique(history: &History, subject: &str) -> Result<usize, Violation
 ///
 /// # Errors
 /// Returns the first call that did not.
-pub fn check_increasing(history: &History, subject: &str) -> Result<(), Violation> {
+pub fn check_increasing(history: &RecipeHistory, subject: &str) -> Result<(), RecipeViolation> {
     let (mut highest, mut floors) = (i64::MIN, BTreeMap::new());
     for line in history.about(subject) {
         match line.event {
-            Event::Invoked { id, .. } => drop(floors.insert(id, (highest, line.at))),
-            Event::Done { id, value } => {
+            HistoryEvent::Invoked { id, .. } => drop(floors.insert(id, (highest, line.at))),
+            HistoryEvent::Done { id, value } => {
                 if let Some((floor, at)) = floors.remove(&id)
                     && value <= floor
                 {
                     let message =
                         format!("{} got {value}, although {floor} was returned before its call started", line.client);
-                    return Err(Violation { message, subject: subject.to_owned(), interval: (at, line.at) });
+                    return Err(RecipeViolation { message, subject: subject.to_owned(), interval: (at, line.at) });
                 }
                 highest = highest.max(value);
             }
@@ -81,13 +83,13 @@ pub fn check_increasing(history: &History, subject: &str) -> Result<(), Violatio
 ///
 /// # Errors
 /// Two additions were applied to the same value, or the final value is impossible.
-pub fn check_sum(history: &History, subject: &str) -> Result<usize, Violation> {
+pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, RecipeViolation> {
     let (mut spans, mut unconfirmed) = (BTreeMap::new(), 0);
     for call in of(history, subject).into_values() {
         match call.done {
             Some((line, post)) => {
                 if let Some((_, other)) = spans.insert(post, (post - call.value, line)) {
-                    return Err(Violation::at(
+                    return Err(RecipeViolation::at(
                         line,
                         format!("additions by {} and {} both returned {post}", other.client, line.client),
                     ));
@@ -98,7 +100,7 @@ pub fn check_sum(history: &History, subject: &str) -> Result<usize, Violation> {
     }
     for ((post, _), (next, (pre, line))) in spans.iter().zip(spans.iter().skip(1)) {
         if pre < post {
-            return Err(Violation::at(
+            return Err(RecipeViolation::at(
                 line,
                 format!("the addition from {pre} to {next} overlaps the one up to {post}"),
             ));
@@ -107,13 +109,13 @@ pub fn check_sum(history: &History, subject: &str) -> Result<usize, Violation> {
     let confirmed: i64 = spans.iter().map(|(post, (pre, _))| post - pre).sum();
     let highest = spans.last_key_value().map_or(0, |(post, _)| *post);
     for line in history.about(subject) {
-        if let Event::Found { value, .. } = line.event
+        if let HistoryEvent::Found { value, .. } = line.event
             && !(confirmed.max(highest)..=confirmed + unconfirmed).contains(&value)
         {
             let message = format!(
                 "the final value is {value}, but {confirmed} was added and at most {unconfirmed} more may have been"
             );
-            return Err(Violation::at(line, message));
+            return Err(RecipeViolation::at(line, message));
         }
     }
     Ok(spans.len())
@@ -124,20 +126,20 @@ pub fn check_sum(history: &History, subject: &str) -> Result<usize, Violation> {
 ///
 /// # Errors
 /// Returns the first read that contradicts an earlier one.
-pub fn check_order(history: &History, subject: &str) -> Result<BTreeSet<i64>, Violation> {
+pub fn check_order(history: &RecipeHistory, subject: &str) -> Result<BTreeSet<i64>, RecipeViolation> {
     let (mut values, mut positions) = (BTreeMap::new(), BTreeMap::new());
     for line in history.about(subject) {
-        let Event::Found { position, value } = line.event else { continue };
+        let HistoryEvent::Found { position, value } = line.event else { continue };
         let (known, known_position) =
             (*values.entry(position).or_insert(value), *positions.entry(value).or_insert(position));
         if known != value {
-            return Err(Violation::at(
+            return Err(RecipeViolation::at(
                 line,
                 format!("found {value} at position {position}, where an earlier read found {known}"),
             ));
         }
         if known_position != position {
-            return Err(Violation::at(
+            return Err(RecipeViolation::at(
                 line,
                 format!("found {value} at both positions {position} and {known_position}"),
             ));

@@ -5,25 +5,25 @@ use std::collections::BTreeSet;
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::History;
-use crate::scenarios::failure::{Outcome, ensure};
-use crate::scenarios::history::Event;
+use super::RecipeHistory;
+use crate::scenarios::failure::{ScenarioResult, ensure};
+use crate::scenarios::history::HistoryEvent;
 
-/// Prefixes of ephemeral znodes that may last as long as their session: the witnesses of transactions, and the
-/// znodes that the schema scenario creates itself.
+/// Path prefixes of ephemeral znodes that may last as long as their session: the witness znodes with which the
+/// `TxnRunner` recipe resolves a lost reply, and the znodes of the schema scenario.
 pub const SESSION_SCOPED: [&str; 2] = ["/txn-witnesses/", "/schema-"];
 
 /// Everything that a simulated ensemble has committed.
-pub struct Commits<'a> {
+pub struct CommittedState<'a> {
     /// The transactions, in zxid order.
     pub log: &'a [TxnRecord],
     /// The tree after the last transaction.
     pub tree: &'a DataTree,
 }
 
-impl Commits<'_> {
+impl CommittedState<'_> {
     /// Calls `visit` with the tree after each transaction.
-    pub fn replay(&self, mut visit: impl FnMut(&DataTree) -> Outcome) -> Outcome {
+    pub fn replay(&self, mut visit: impl FnMut(&DataTree) -> ScenarioResult) -> ScenarioResult {
         let mut tree = DataTree::new();
         self.log.iter().try_for_each(|record| {
             tree.apply(&record.header, &record.txn, &mut Vec::new());
@@ -32,7 +32,7 @@ impl Commits<'_> {
     }
 
     /// Returns every value written to `path` that `decode` accepts, in order.
-    pub fn values(&self, path: &str, decode: impl Fn(&[u8]) -> Option<i64>) -> Outcome<Vec<i64>> {
+    pub fn values(&self, path: &str, decode: impl Fn(&[u8]) -> Option<i64>) -> ScenarioResult<Vec<i64>> {
         let (mut values, mut last_write) = (Vec::new(), None);
         self.replay(|tree| {
             if let Some(node) = tree.node(path)
@@ -46,7 +46,7 @@ impl Commits<'_> {
     }
 
     /// Checks that `path` has no children in the final tree.
-    pub fn check_childless(&self, path: &str) -> Outcome {
+    pub fn check_childless(&self, path: &str) -> ScenarioResult {
         let left = children(self.tree, path);
         ensure!(left.is_empty(), "znodes remain below {path}: {left:?}");
         Ok(())
@@ -54,7 +54,7 @@ impl Commits<'_> {
 
     /// Checks that the final tree has only znodes that `patterns` allow, and containers, which the service removes
     /// on its own schedule.
-    pub fn check_no_leftovers(&self, patterns: &[String]) -> Outcome {
+    pub fn check_no_leftovers(&self, patterns: &[String]) -> ScenarioResult {
         let containers: BTreeSet<String> = self.tree.containers().collect();
         let mut unvisited = vec!["/".to_owned()];
         while let Some(parent) = unvisited.pop() {
@@ -84,13 +84,13 @@ pub fn may_remain(path: &str, patterns: &[String]) -> bool {
 
 /// Checks that each write on `subject` was committed once if it succeeded, never if it failed, and at most once if
 /// its outcome is unknown. `committed` lists the ids of the committed writes.
-pub fn check_exactly_once(history: &History, subject: &str, committed: &[i64]) -> Outcome {
+pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i64]) -> ScenarioResult {
     let distinct: BTreeSet<i64> = committed.iter().copied().collect();
     ensure!(distinct.len() == committed.len(), "a write was committed twice: {committed:?}");
     for line in history.about(subject) {
         let is_consistent = match line.event {
-            Event::Done { id, .. } => distinct.contains(&id),
-            Event::Failed { id } => !distinct.contains(&id),
+            HistoryEvent::Done { id, .. } => distinct.contains(&id),
+            HistoryEvent::Failed { id } => !distinct.contains(&id),
             _ => true,
         };
         ensure!(is_consistent, "`{line}` contradicts the committed writes {committed:?}");

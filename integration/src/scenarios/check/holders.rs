@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::calls::RecordedCall;
-use super::{History, Violation};
+use super::{RecipeHistory, RecipeViolation};
 use crate::scenarios::clock::MS;
-use crate::scenarios::history::{Event, HistoryLine, SESSION_ENDED};
+use crate::scenarios::history::{HistoryEvent, HistoryLine, SESSION_ENDED};
 
 /// How long a session is certain to survive after its member is paused, in nanoseconds. Clients ping every third of the
 /// session timeout, so this is two thirds of the shortest timeout, less the time to report a ping to the leader.
@@ -32,7 +32,11 @@ struct HoldInterval<'a> {
 ///
 /// # Errors
 /// Returns the first time at which the limit was exceeded, or a token that did not increase.
-pub fn check(history: &History, limit: i64, is_selected: impl Fn(&str) -> bool) -> Result<usize, Violation> {
+pub fn check(
+    history: &RecipeHistory,
+    limit: i64,
+    is_selected: impl Fn(&str) -> bool,
+) -> Result<usize, RecipeViolation> {
     let mut count = 0;
     for holds in holds(history, is_selected).values() {
         let certain: Vec<HoldInterval<'_>> = holds.iter().filter(|hold| hold.to > hold.from).cloned().collect();
@@ -48,17 +52,17 @@ pub fn check(history: &History, limit: i64, is_selected: impl Fn(&str) -> bool) 
 /// # Errors
 /// Returns the first call that did.
 pub fn check_none_within(
-    history: &History,
+    history: &RecipeHistory,
     subject: &str,
     calls: &BTreeMap<i64, RecordedCall<'_>>,
-) -> Result<(), Violation> {
+) -> Result<(), RecipeViolation> {
     let holds = holds(history, |held| held == subject);
     for call in calls.values() {
         let Some((done, _)) = call.done else { continue };
         let is_around = |hold: &&HoldInterval<'_>| hold.from < call.invoked.at && done.at < hold.to;
         if let Some(hold) = holds.values().flatten().find(is_around) {
             let message = format!("a call by {} completed while {} was a holder", done.client, hold.line.client);
-            return Err(Violation { message, subject: subject.to_owned(), interval: (hold.from, done.at) });
+            return Err(RecipeViolation { message, subject: subject.to_owned(), interval: (hold.from, done.at) });
         }
     }
     Ok(())
@@ -68,10 +72,10 @@ pub fn check_none_within(
 ///
 /// # Errors
 /// A write had a lower token than the write before it.
-pub fn check_writes(history: &History, subject: &str) -> Result<(), Violation> {
+pub fn check_writes(history: &RecipeHistory, subject: &str) -> Result<(), RecipeViolation> {
     let mut writes = BTreeMap::new();
     for line in history.about(subject) {
-        if let Event::Wrote { version, token } = line.event {
+        if let HistoryEvent::Wrote { version, token } = line.event {
             writes.insert(version, (token, line));
         }
     }
@@ -80,43 +84,43 @@ pub fn check_writes(history: &History, subject: &str) -> Result<(), Violation> {
         Some(((token, first), (next, line))) => {
             let interval = (first.at.min(line.at), first.at.max(line.at));
             let message = format!("written under the token {next} after {token}");
-            Err(Violation { message, subject: subject.to_owned(), interval })
+            Err(RecipeViolation { message, subject: subject.to_owned(), interval })
         }
         None => Ok(()),
     }
 }
 
-/// Returns the guaranteed holds of each selected resource.
-fn holds(history: &History, is_selected: impl Fn(&str) -> bool) -> BTreeMap<&str, Vec<HoldInterval<'_>>> {
+/// Returns, for each selected resource, the intervals in which a client was guaranteed to hold it.
+fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMap<&str, Vec<HoldInterval<'_>>> {
     let mut all: BTreeMap<i64, HoldInterval<'_>> = BTreeMap::new();
     // The hold ids of each client, and the clients that have shut down. A client can still record lines after its
     // shutdown.
     let (mut held_by, mut shut_down) = (BTreeMap::<&str, Vec<i64>>::new(), BTreeSet::new());
     for line in &history.lines {
         match line.event {
-            Event::Held { id, token, share, until }
+            HistoryEvent::Held { id, token, share, until }
                 if is_selected(&line.subject) && !shut_down.contains(line.client.as_str()) =>
             {
                 all.insert(id, HoldInterval { line, session: None, token, share, from: line.at, to: until });
                 held_by.entry(&line.client).or_default().push(id);
             }
-            Event::Session { id, session } => {
+            HistoryEvent::Session { id, session } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.session = Some(session);
                 }
             }
-            Event::Valid { id, until } => {
+            HistoryEvent::Valid { id, until } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.to = hold.to.max(until);
                 }
             }
-            Event::Ended { id, at } => {
+            HistoryEvent::Ended { id, at } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.to = hold.to.min(at);
                 }
             }
             // A shutdown closes the client's session, which ends its holds.
-            Event::Shutdown => {
+            HistoryEvent::Shutdown => {
                 shut_down.insert(line.client.as_str());
                 for id in held_by.remove(line.client.as_str()).unwrap_or_default() {
                     if let Some(hold) = all.get_mut(&id) {
@@ -130,7 +134,7 @@ fn holds(history: &History, is_selected: impl Fn(&str) -> bool) -> BTreeMap<&str
     let pauses = history.pauses();
     let mut by_resource: BTreeMap<&str, Vec<HoldInterval<'_>>> = BTreeMap::new();
     let session_end = |line: &HistoryLine| match &line.event {
-        Event::Fact(session) => Some((session.parse().ok()?, line.at)),
+        HistoryEvent::Fact(session) => Some((session.parse().ok()?, line.at)),
         _ => None,
     };
     let session_ends: BTreeMap<i64, i64> = history.about(SESSION_ENDED).filter_map(session_end).collect();
@@ -158,7 +162,7 @@ fn trim_for_pauses<'a>(mut hold: HoldInterval<'a>, pauses: &[(i64, i64)]) -> Hol
     hold
 }
 
-fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), Violation> {
+fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
     // At equal times, process the end of a hold before the start of another.
     let begins = holds.iter().map(|hold| (hold.from, 1, hold));
     let ends = holds.iter().map(|hold| (hold.to, 0, hold));
@@ -176,14 +180,14 @@ fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), Violation>
             let names: Vec<String> = held.iter().map(|it| format!("{} (token {})", it.line.client, it.token)).collect();
             let from = held.iter().map(|hold| hold.from).min().unwrap_or(at);
             let message = format!("{sum} of {limit} are held at {at}, by {}", names.join(" and "));
-            return Err(Violation { message, subject: hold.line.subject.clone(), interval: (from, at) });
+            return Err(RecipeViolation { message, subject: hold.line.subject.clone(), interval: (from, at) });
         }
     }
     Ok(())
 }
 
 /// Checks that each exclusive hold has a higher token than every earlier hold, exclusive or not.
-fn check_tokens(history: &History, holds: &[HoldInterval<'_>], limit: i64) -> Result<(), Violation> {
+fn check_tokens(history: &RecipeHistory, holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
     let mut sorted: Vec<&HoldInterval<'_>> = holds.iter().collect();
     sorted.sort_by_key(|hold| hold.from);
     let mut highest: Option<&HoldInterval<'_>> = None;
@@ -197,7 +201,7 @@ fn check_tokens(history: &History, holds: &[HoldInterval<'_>], limit: i64) -> Re
                 && (next.session == first.session || is_reclaimed());
             if next.share == limit && next.to > next.from && !is_resumed {
                 let message = format!("token {} of {} follows {}", next.token, next.line.client, first.token);
-                return Err(Violation {
+                return Err(RecipeViolation {
                     message,
                     subject: next.line.subject.clone(),
                     interval: (first.from, next.from),
@@ -216,7 +220,7 @@ mod tests {
 
     const FAR: i64 = 1_000_000 * MS;
 
-    fn check_lines(lines: &str, limit: i64) -> Result<usize, Violation> {
+    fn check_lines(lines: &str, limit: i64) -> Result<usize, RecipeViolation> {
         check(&history_of(lines), limit, |subject| subject == "lock")
     }
 
@@ -279,7 +283,7 @@ mod tests {
         };
         let check_lines = |lines: String| {
             let lines = lines.split(", ").map(str::parse).collect::<Result<_, _>>();
-            check(&History { lines: lines.unwrap_or_default() }, 1, |subject| subject == "lock")
+            check(&RecipeHistory { lines: lines.unwrap_or_default() }, 1, |subject| subject == "lock")
         };
         assert_eq!(check_lines(pause(4_000 * MS)), Ok(1));
         assert!(check_lines(pause(2 * MS)).is_err(), "the pause was too short for a session to expire");

@@ -16,18 +16,18 @@ pub mod votes;
 use std::fmt;
 
 use super::clock::MS;
-use super::history::{Event, HistoryLine};
+use super::history::{HistoryEvent, HistoryLine};
 
 /// All lines that the actors recorded during a run.
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub struct RecipeHistory {
     /// The lines, in the order of recording.
     pub lines: Vec<HistoryLine>,
 }
 
 /// A violation of a recipe's invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
+pub struct RecipeViolation {
     /// A description of the violation.
     pub message: String,
     /// The subject of the lines that show the violation.
@@ -41,7 +41,7 @@ const MAX_EXCERPT_LINES: usize = 80;
 /// How long before a violation its excerpt starts, in nanoseconds.
 const EXCERPT_LEAD_TIME: i64 = 2_000 * MS;
 
-impl History {
+impl RecipeHistory {
     /// Returns the lines with the given subject.
     pub fn about<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a HistoryLine> {
         self.lines.iter().filter(move |line| line.subject == subject)
@@ -49,16 +49,18 @@ impl History {
 
     /// Returns the facts recorded on `subject`, oldest first.
     pub fn facts<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
-        self.about(subject).filter_map(|line| if let Event::Fact(fact) = &line.event { Some(&**fact) } else { None })
+        self.about(subject)
+            .filter_map(|line| if let HistoryEvent::Fact(fact) = &line.event { Some(&**fact) } else { None })
     }
 
     /// Returns the lines that lead up to a violation, including the faults injected into members and clients.
-    pub fn excerpt(&self, violation: &Violation) -> Vec<&HistoryLine> {
+    pub fn excerpt(&self, violation: &RecipeViolation) -> Vec<&HistoryLine> {
         let (from, to) = (violation.interval.0 - EXCERPT_LEAD_TIME, violation.interval.1);
         let is_included = |line: &&HistoryLine| {
-            let is_relevant =
-                line.subject == violation.subject || matches!(line.event, Event::Note(_) | Event::Shutdown);
-            (from..=to).contains(&line.at) && (is_relevant || matches!(line.event, Event::Paused | Event::Resumed))
+            let is_relevant = line.subject == violation.subject
+                || matches!(line.event, HistoryEvent::Note(_) | HistoryEvent::Shutdown);
+            (from..=to).contains(&line.at)
+                && (is_relevant || matches!(line.event, HistoryEvent::Paused | HistoryEvent::Resumed))
         };
         let all: Vec<&HistoryLine> = self.lines.iter().filter(is_included).collect();
         all[all.len().saturating_sub(MAX_EXCERPT_LINES)..].to_vec()
@@ -69,8 +71,8 @@ impl History {
         let mut pauses: Vec<(&str, i64, i64)> = Vec::new();
         for line in &self.lines {
             match line.event {
-                Event::Paused => pauses.push((&line.subject, line.at, i64::MAX)),
-                Event::Resumed => {
+                HistoryEvent::Paused => pauses.push((&line.subject, line.at, i64::MAX)),
+                HistoryEvent::Resumed => {
                     let open =
                         pauses.iter_mut().rev().find(|(subject, _, to)| *subject == line.subject && *to == i64::MAX);
                     if let Some((_, _, to)) = open {
@@ -84,14 +86,14 @@ impl History {
     }
 }
 
-impl Violation {
+impl RecipeViolation {
     /// Creates a violation that a single line shows.
     pub fn at(line: &HistoryLine, message: impl Into<String>) -> Self {
-        Violation { message: message.into(), subject: line.subject.clone(), interval: (line.at, line.at) }
+        RecipeViolation { message: message.into(), subject: line.subject.clone(), interval: (line.at, line.at) }
     }
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for RecipeViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.subject, self.message)
     }
@@ -103,15 +105,16 @@ pub(crate) mod tests {
     use super::*;
 
     /// Builds a history from comma-separated lines of the form `client subject event`, one millisecond apart.
-    pub(crate) fn history_of(lines: &str) -> History {
+    pub(crate) fn history_of(lines: &str) -> RecipeHistory {
         let lines = lines.split(", ").zip(1..).map(|(line, at)| format!("{} {line}", at * MS).parse().unwrap());
-        History { lines: lines.collect() }
+        RecipeHistory { lines: lines.collect() }
     }
 
     #[test]
     fn excerpt_has_the_subject_and_the_faults() {
         let history = history_of("a lock begins, b queue begins, storm member-1 paused, a lock over, b lock begins");
-        let violation = Violation { message: "so".to_owned(), subject: "lock".to_owned(), interval: (MS, 4 * MS) };
+        let violation =
+            RecipeViolation { message: "so".to_owned(), subject: "lock".to_owned(), interval: (MS, 4 * MS) };
         let shown: Vec<i64> = history.excerpt(&violation).iter().map(|line| line.at / MS).collect();
         assert_eq!(shown, [1, 3, 4]);
     }

@@ -10,32 +10,33 @@ const NAME: &str = "barrier";
 const WAIT: &str = "barrier-wait";
 const PATH: &str = "/barrier";
 
-/// The `barrier` scenario.
+/// The `barrier` scenario: actors raise a barrier or wait for it. It has one holder at a time, and no waiter may pass
+/// while it stays up.
 #[derive(Debug)]
-pub struct Barriers;
+pub struct BarrierScenario;
 
 #[async_trait]
-impl Scenario for Barriers {
+impl RecipeScenario for BarrierScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         if actor.one_in(3) { raise(actor).await } else { wait(actor).await }
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         raise(actor).await?;
         wait(actor).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check_none_within(history, NAME, &calls::of(history, WAIT))?;
         holders::check(history, 1, |subject| subject == NAME)
     }
 }
 
-async fn raise(actor: &Actor) -> Outcome {
+async fn raise(actor: &RecipeActor) -> ScenarioResult {
     let guard = actor.maybe_cancel(500, Barrier::hold(PATH).on(&actor.client).into_future()).await?;
     // Rewriting the data fires the waiters' watches, and they must notice that the barrier is still up.
     let touch = async {
@@ -53,7 +54,7 @@ async fn raise(actor: &Actor) -> Outcome {
     actor.release(guard, BarrierGuard::lift).await
 }
 
-async fn wait(actor: &Actor) -> Outcome {
+async fn wait(actor: &RecipeActor) -> ScenarioResult {
     let wait = Barrier::wait(PATH).on(&actor.client).into_future();
     actor.maybe_cancel(1_000, actor.record_call(WAIT, (actor.journal.id(), 0), wait, |()| Some(0))).await
 }

@@ -14,22 +14,23 @@ use super::prelude::*;
 const NAME: &str = "cache";
 const PATHS: [&str; 5] = ["/cache", "/cache/a", "/cache/b", "/cache/a/x", "/cache/a/y"];
 
-/// The `cache` scenario.
+/// The `cache` scenario: actors write to a small tree. Each actor's cache must show its own writes, and finally match
+/// the tree.
 #[derive(Debug)]
-pub struct Caches;
+pub struct CacheScenario;
 
 #[async_trait]
-impl Scenario for Caches {
+impl RecipeScenario for CacheScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (cache, client) = (open(actor).await?, &actor.client);
         let (path, id) = (actor.choose(&PATHS), actor.journal.id());
-        let written = match actor.below(6) {
+        let written = match actor.random_below(6) {
             0 => client.delete(path, Version::Any).await.map(|()| None),
-            // The storm reports any ephemeral znode of an idle session as a leak.
+            // Create ephemeral znodes only in the simulation. The storm test would report them as leaks.
             1 if actor.journal.is_simulated() => {
                 client.create(path, id.to_string(), CreateMode::Ephemeral).await.map(|created| Some(created.stat))
             }
@@ -46,10 +47,10 @@ impl Scenario for Caches {
             }
             Ok(())
         };
-        actor.operation(NAME, (id, 0), observe, |()| Some(0)).await
+        actor.record_or_cancel(NAME, (id, 0), observe, |()| Some(0)).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let cache = open(actor).await?;
         actor.rendezvous(NAME).await;
         cache.ready().await?;
@@ -66,7 +67,9 @@ impl Scenario for Caches {
             if actual == cached && cache.is_current() {
                 return Ok(());
             }
-            actor.journal.record(NAME, Event::Note(format!("the cache has {cached:?}, the tree has {actual:?}")));
+            actor
+                .journal
+                .record(NAME, HistoryEvent::Note(format!("the cache has {cached:?}, the tree has {actual:?}")));
             actor.idle(200).await;
         }
     }
@@ -77,7 +80,7 @@ impl Scenario for Caches {
 }
 
 /// Returns the actor's cache, which stays open across steps and sessions.
-async fn open(actor: &Actor) -> Outcome<Arc<Cache<Bytes>>> {
+async fn open(actor: &RecipeActor) -> ScenarioResult<Arc<Cache<Bytes>>> {
     let open = async { require(CacheBuilder::new(PATHS[0], Raw).on(&actor.client).await) };
     let cache = match actor.unstash() {
         Some(cache) => cache,

@@ -1,30 +1,34 @@
 //! Counters: each addition is applied at most once and matches its reply. Ids allocated from a counter are unique.
 
 use menagerie_recipes::Counter;
-use menagerie_recipes::counter::{IdAllocator, Layout};
+use menagerie_recipes::counter::{CounterLayout, IdAllocator};
 
 use super::prelude::*;
 
 const COUNTER: &str = "counter";
 const IDS: &str = "ids";
 
-/// The `counter` scenario. Each addition adds its own id, so the transaction log shows which ones were applied.
+/// The `counter` scenario: actors add to one counter, and each addition must be applied at most once. The amount is the
+/// call's unique id, so the transaction log shows which additions were applied.
 #[derive(Debug)]
-pub struct Counters {
-    layout: Layout,
+pub struct CounterScenario {
+    layout: CounterLayout,
 }
 
-/// The `ids` scenario.
+/// The `ids` scenario: actors allocate ids from one counter. The ids must be unique, and increase within each
+/// allocator.
 #[derive(Debug)]
-pub struct IdAllocators(pub Counters);
+pub struct IdAllocatorScenario(pub CounterScenario);
 
-impl Counters {
-    /// Creates the scenario for a variant; see [`all`](super::all).
+impl CounterScenario {
+    /// Creates the scenario. An odd `variant` selects the 32-bit layout; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
-        Counters { layout: if variant.is_some_and(|seed| seed % 2 == 1) { Layout::Int } else { Layout::Long } }
+        CounterScenario {
+            layout: if variant.is_some_and(|seed| seed % 2 == 1) { CounterLayout::Int } else { CounterLayout::Long },
+        }
     }
 
-    fn counter(&self, actor: &Actor, name: &str) -> Counter {
+    fn counter(&self, actor: &RecipeActor, name: &str) -> Counter {
         let counter = Counter::at(format!("/{name}")).on(&actor.client).layout(self.layout);
         // Without receipts, any lost reply makes the outcome indeterminate, which only the simulation accepts.
         if actor.journal.is_simulated() && !actor.is_settling && actor.one_in(4) {
@@ -34,21 +38,21 @@ impl Counters {
         }
     }
 
-    fn committed_values(&self, commits: &Commits<'_>, name: &str) -> Outcome<Vec<i64>> {
+    fn committed_values(&self, commits: &CommittedState<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
-            Layout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
+            CounterLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
         })
     }
 }
 
 #[async_trait]
-impl Scenario for Counters {
+impl RecipeScenario for CounterScenario {
     fn name(&self) -> &'static str {
         COUNTER
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (counter, id) = (self.counter(actor, COUNTER), actor.journal.id());
         let add = async {
             if actor.is_settling || !actor.one_in(4) {
@@ -57,22 +61,22 @@ impl Scenario for Counters {
             let sum = counter.get().await?;
             counter.compare_and_set(sum, sum + id).await
         };
-        let applied = actor.operation(COUNTER, (id, id), add, |applied| Some(applied.as_ref()?.post)).await?;
+        let applied = actor.record_or_cancel(COUNTER, (id, id), add, |applied| Some(applied.as_ref()?.post)).await?;
         ensure!(applied.as_ref().is_none_or(|it| it.post == it.pre + id), "adding {id} returned {applied:?}");
         Ok(())
     }
 
-    async fn finish(&self, actor: &Actor) -> Outcome {
+    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         let value = self.counter(actor, COUNTER).get().await?;
-        actor.journal.record(COUNTER, Event::Found { position: 0, value });
+        actor.journal.record(COUNTER, HistoryEvent::Found { position: 0, value });
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_sum(history, COUNTER)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let sums = self.committed_values(commits, COUNTER)?;
         check_exactly_once(history, COUNTER, &sums.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>())
     }
@@ -83,17 +87,17 @@ impl Scenario for Counters {
 }
 
 #[async_trait]
-impl Scenario for IdAllocators {
+impl RecipeScenario for IdAllocatorScenario {
     fn name(&self) -> &'static str {
         IDS
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
-        let (ids, mut last) = (IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.below(4) as u32), None);
-        for _ in 0..=actor.below(8) {
-            let id = match actor.operation(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let (ids, mut last) = (IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.random_below(4) as u32), None);
+        for _ in 0..=actor.random_below(8) {
+            let id = match actor.record_or_cancel(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {
                 // The allocator must remain usable after a cancelled call.
-                Err(Failure::Unknown(_)) if !actor.is_settling => continue,
+                Err(ScenarioFailure::Unknown(_)) if !actor.is_settling => continue,
                 result => result?,
             };
             ensure!(last < Some(id), "one allocator returned {id} after {last:?}");
@@ -102,11 +106,11 @@ impl Scenario for IdAllocators {
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, IDS)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
         let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
         ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");

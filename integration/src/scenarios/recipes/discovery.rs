@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use menagerie_core::wire::txn::Txn;
-use menagerie_recipes::discovery::{Registration, Registry, Resolver, ServiceInstance, ServiceType};
+use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType};
 
 use super::prelude::*;
 
@@ -14,20 +14,21 @@ const BASE: &str = "/discovery";
 /// The payload of every instance in the settle phase.
 const FINAL: i64 = -1;
 
-/// The `discovery` scenario.
+/// The `discovery` scenario: actors register, update and unregister service instances. Resolvers may only return
+/// payloads that were published, and must converge on the registered set.
 #[derive(Debug)]
-pub struct Services;
+pub struct DiscoveryScenario;
 
 /// The session and the instance id of an actor's previous registration.
-struct Previous(i64, String);
+struct PreviousRegistration(i64, String);
 
 #[async_trait]
-impl Scenario for Services {
+impl RecipeScenario for DiscoveryScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
         }
@@ -36,7 +37,7 @@ impl Scenario for Services {
             update(actor, &registration, actor.journal.id()).await?;
         }
         actor.idle(300).await;
-        match actor.below(4) {
+        match actor.random_below(4) {
             0 => drop(registration),
             1 => actor.maybe_cancel(60, async { require(registration.unregister().await) }).await?,
             _ => actor.stash(registration),
@@ -44,7 +45,7 @@ impl Scenario for Services {
         Ok(())
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let (resolver, registration) = (resolver(actor).await?, register(actor).await?);
         update(actor, &registration, FINAL).await?;
         while resolve(actor, &resolver)? != vec![FINAL; actor.actors] {
@@ -58,8 +59,9 @@ impl Scenario for Services {
         Ok(())
     }
 
-    /// A session registers each id once, so it must never recreate a znode that it created and deleted.
-    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+    /// Checks that no session recreates a znode that it created and deleted. A session registers each instance id only
+    /// once.
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
             let (session, txn) = (record.header.client_id, &record.txn);
@@ -82,25 +84,27 @@ impl Scenario for Services {
 }
 
 /// Returns the actor's resolver, which stays open across steps and sessions.
-async fn resolver(actor: &Actor) -> Outcome<Arc<Resolver<i64>>> {
+async fn resolver(actor: &RecipeActor) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
     let resolver = match actor.unstash() {
         Some(resolver) => resolver,
-        None => Arc::new(actor.maybe_cancel(300, Resolver::at(BASE, "web").on(&actor.client).into_future()).await?),
+        None => {
+            Arc::new(actor.maybe_cancel(300, ServiceResolver::at(BASE, "web").on(&actor.client).into_future()).await?)
+        }
     };
     actor.stash(Arc::clone(&resolver));
     Ok(resolver)
 }
 
 /// Returns the stashed registration, or registers a new instance.
-async fn register(actor: &Actor) -> Outcome<Registration<i64>> {
+async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>> {
     if let Some(registration) = actor.unstash() {
         return Ok(registration);
     }
     let (session, payload) = (actor.client.session_id(), actor.journal.id());
     // A new session reuses the previous id, whose znode may still exist. The session id is 0 before connecting.
-    let previous = actor.unstash().filter(|Previous(before, _)| ![0, session].contains(before));
-    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |Previous(_, id)| id);
-    actor.stash(Previous(session, id.clone()));
+    let previous = actor.unstash().filter(|PreviousRegistration(before, _)| ![0, session].contains(before));
+    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |PreviousRegistration(_, id)| id);
+    actor.stash(PreviousRegistration(session, id.clone()));
     actor.journal.record_fact(&format!("{NAME}/{id}"), payload);
     // A killed process would leave a permanent instance behind.
     let is_permanent = actor.journal.is_simulated() && actor.one_in(4);
@@ -108,18 +112,18 @@ async fn register(actor: &Actor) -> Outcome<Registration<i64>> {
     let mut instance = ServiceInstance::new("web").id(id).payload(payload).service_type(kind);
     // The wall clock would make the simulation nondeterministic.
     instance.registration_time_utc = 0;
-    let registry = Registry::at(BASE).on(&actor.client);
+    let registry = ServiceRegistry::at(BASE).on(&actor.client);
     actor.maybe_cancel(300, actor.record_call(NAME, (payload, 0), registry.register(instance), |_| Some(0))).await
 }
 
-async fn update(actor: &Actor, registration: &Registration<i64>, payload: i64) -> Outcome {
+async fn update(actor: &RecipeActor, registration: &RegistrationGuard<i64>, payload: i64) -> ScenarioResult {
     actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
     let update = async { require(registration.update(|instance| instance.payload = Some(payload)).await) };
     tolerate(actor.maybe_cancel(60, update).await).map(drop)
 }
 
 /// Checks the resolver's instances and returns their payloads.
-fn resolve(actor: &Actor, resolver: &Resolver<i64>) -> Outcome<Vec<i64>> {
+fn resolve(actor: &RecipeActor, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
     let (picked, instances) = (resolver.pick(), resolver.instances());
     // With several threads, the set can change between the two calls.
     let is_consistent = picked.is_none() == instances.is_empty() || !actor.journal.is_simulated();

@@ -9,24 +9,26 @@ use super::prelude::*;
 use crate::scenarios::history::SESSION_ENDED;
 
 const NAME: &str = "double-barrier";
-/// The subject of the facts that name the znode of each actor that entered.
+/// The history subject under which each actor records its znode after entering a barrier.
 const ENTERED: &str = "double-barrier-entered";
 /// Actors move to a new barrier at this interval, in nanoseconds, so that the arrival count starts from zero again.
 const ROUND: i64 = 3_000 * MS;
 
-/// The `double-barrier` scenario.
+/// The `double-barrier` scenario: no actor may enter before enough have arrived, or finish leaving while another is
+/// inside.
 #[derive(Debug)]
-pub struct DoubleBarriers;
+pub struct DoubleBarrierScenario;
 
 #[async_trait]
-impl Scenario for DoubleBarriers {
+impl RecipeScenario for DoubleBarrierScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (round, id) = (format!("{NAME}/{}", actor.journal.now() / ROUND), actor.journal.id());
-        let (size, timeout) = (if actor.actors > 5 { 3 } else { 2 }, Duration::from_millis(200) + actor.up_to(1_500));
+        let (size, timeout) =
+            (if actor.actors > 5 { 3 } else { 2 }, Duration::from_millis(200) + actor.random_duration(1_500));
         let enter = DoubleBarrier::enter(format!("/{round}"), size).on(&actor.client).timeout(timeout).into_future();
         let inside = actor.maybe_cancel(800, actor.record_call(&round, (id, 0), enter, |_| Some(size as i64))).await?;
         actor.journal.record_fact(ENTERED, inside.path());
@@ -40,20 +42,21 @@ impl Scenario for DoubleBarriers {
         actor.maybe_cancel(1_500, actor.record_call(&subject, (id, 0), inside.leave(), is_participant)).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let inside = DoubleBarrier::enter("/double-barrier-all", actor.actors).on(&actor.client).await?;
         require(inside.leave().await)
     }
 
-    /// Passes through every barrier once more. If the last actor inside died, `ready` remains until the next arrival.
-    async fn finish(&self, actor: &Actor) -> Outcome {
+    /// Enters and leaves every barrier once more to clean it up. If the last actor inside died, the `ready` znode
+    /// remains until the next arrival.
+    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         for round in actor.client.get_children("/double-barrier").await.unwrap_or_default() {
             DoubleBarrier::enter(format!("/{NAME}/{round}"), 1).on(&actor.client).await?.leave().await?;
         }
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let is_round = |subject: &&str| subject.strip_prefix("double-barrier/").is_some_and(|rest| !rest.contains('/'));
         let rounds: BTreeSet<&str> = history.lines.iter().map(|line| line.subject.as_str()).filter(is_round).collect();
         let mut entered = 0;
@@ -61,11 +64,14 @@ impl Scenario for DoubleBarriers {
             let mut arrived = 0;
             for line in history.about(round) {
                 match line.event {
-                    Event::Invoked { .. } => arrived += 1,
-                    Event::Done { value: size, .. } if arrived < size => {
-                        return Err(Violation::at(line, format!("entered after only {arrived} of {size} arrivals")));
+                    HistoryEvent::Invoked { .. } => arrived += 1,
+                    HistoryEvent::Done { value: size, .. } if arrived < size => {
+                        return Err(RecipeViolation::at(
+                            line,
+                            format!("entered after only {arrived} of {size} arrivals"),
+                        ));
                     }
-                    Event::Done { .. } => entered += 1,
+                    HistoryEvent::Done { .. } => entered += 1,
                     _ => {}
                 }
             }
@@ -76,7 +82,7 @@ impl Scenario for DoubleBarriers {
     }
 
     /// Checks that the znode of each actor that entered existed at the same time as that of another.
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let mut alone: BTreeSet<&str> = history.facts(ENTERED).collect();
         commits.replay(|tree| {
             alone.retain(|path| {
@@ -98,8 +104,8 @@ mod tests {
     fn entering_too_early_is_found() {
         let two = "a double-barrier/1 asked 1 0, b double-barrier/1 asked 2 0";
         let (third, enters) = ("c double-barrier/1 asked 3 0", "a double-barrier/1 done 1 3");
-        assert_eq!(DoubleBarriers.check(&history_of(&format!("{two}, {third}, {enters}"))), Ok(1));
-        assert!(DoubleBarriers.check(&history_of(&format!("{two}, {enters}, {third}"))).is_err());
+        assert_eq!(DoubleBarrierScenario.check(&history_of(&format!("{two}, {third}, {enters}"))), Ok(1));
+        assert!(DoubleBarrierScenario.check(&history_of(&format!("{two}, {enters}, {third}"))).is_err());
     }
 
     #[test]
@@ -107,7 +113,10 @@ mod tests {
         let inside = "b double-barrier/1 begins, b double-barrier/1/inside held 5 1 1 9000000000";
         let (leaves, left) = ("a double-barrier/1/leave asked 1 1", "a double-barrier/1/leave done 1 1");
         let other_leaves = "b double-barrier/1/inside ended 5 4000000";
-        assert_eq!(DoubleBarriers.check(&history_of(&format!("{inside}, {leaves}, {other_leaves}, {left}"))), Ok(0));
-        assert!(DoubleBarriers.check(&history_of(&format!("{inside}, {leaves}, {left}"))).is_err());
+        assert_eq!(
+            DoubleBarrierScenario.check(&history_of(&format!("{inside}, {leaves}, {other_leaves}, {left}"))),
+            Ok(0)
+        );
+        assert!(DoubleBarrierScenario.check(&history_of(&format!("{inside}, {leaves}, {left}"))).is_err());
     }
 }

@@ -3,32 +3,33 @@
 use std::ops::ControlFlow;
 
 use menagerie_recipes::Election;
-use menagerie_recipes::election::Leadership;
+use menagerie_recipes::election::LeadershipGuard;
 
 use super::prelude::*;
 
 const NAME: &str = "election";
 
-/// The `election` scenario.
+/// The `election` scenario: actors compete for leadership. There must be at most one leader at a time, with increasing
+/// epochs.
 #[derive(Debug)]
-pub struct Elections;
+pub struct ElectionScenario;
 
 #[async_trait]
-impl Scenario for Elections {
+impl RecipeScenario for ElectionScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         if actor.one_in(2) { campaign(actor).await } else { actor.maybe_cancel(1_500, run(actor)).await }
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         require(run(actor).await)?;
         campaign(actor).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check_writes(history, NAME)?;
         holders::check(history, 1, |subject| subject == NAME)
     }
@@ -38,18 +39,19 @@ impl Scenario for Elections {
     }
 }
 
-async fn campaign(actor: &Actor) -> Outcome {
+async fn campaign(actor: &RecipeActor) -> ScenarioResult {
     let election = Election::at("/election").on(&actor.client);
     let mut leadership = actor.maybe_cancel(800, election.campaign(actor.host()).into_future()).await?;
     actor.hold(NAME, 1, &leadership).await;
     actor.fenced_write(NAME, leadership.fenced(), &leadership).await?;
     actor.maybe_cancel(500, leadership.regain()).await?;
-    actor.hold_and_release(NAME, 1, leadership, Leadership::resign).await
+    actor.hold_and_release(NAME, 1, leadership, LeadershipGuard::resign).await
 }
 
 /// Runs until the actor has led once without interruption.
-async fn run(actor: &Actor) -> Result<(), Error> {
-    let (election, journal, time) = (Election::at("/election").on(&actor.client), &actor.journal, actor.up_to(200));
+async fn run(actor: &RecipeActor) -> Result<(), Error> {
+    let (election, journal, time) =
+        (Election::at("/election").on(&actor.client), &actor.journal, actor.random_duration(200));
     let running = election.run(actor.host(), |lead| {
         let journal = journal.clone();
         async move {

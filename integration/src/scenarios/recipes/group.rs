@@ -6,24 +6,28 @@ use super::prelude::*;
 
 const NAME: &str = "group";
 
-/// The `group` scenario.
+/// The `group` scenario: actors join and leave a group. After the faults, each must see all members with their latest
+/// payloads.
 #[derive(Debug)]
-pub struct Groups;
+pub struct GroupScenario;
 
 #[async_trait]
-impl Scenario for Groups {
+impl RecipeScenario for GroupScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let group = Group::at("/group").on(&actor.client);
         // The name is random, so that actors compete for it.
-        let join = group.join(format!("host-{}", actor.below(actor.actors))).payload("idle").timeout(actor.up_to(800));
+        let join = group
+            .join(format!("host-{}", actor.random_below(actor.actors)))
+            .payload("idle")
+            .timeout(actor.random_duration(800));
         let join = actor.record_call(NAME, (actor.journal.id(), 0), join.into_future(), |_| Some(0));
         let member = actor.maybe_cancel(500, join).await?;
         let members = tolerate(actor.maybe_cancel(200, group.members()).await)?;
-        // This blocks for as long as another actor has the name, which it can take after an expiry.
+        // `set` blocks for as long as another actor has this member name, which it can take after a session expiry.
         let _ = actor.cancel_within(300, member.set("busy")).await;
         actor.idle(400).await;
         drop(members);
@@ -33,7 +37,7 @@ impl Scenario for Groups {
         Ok(())
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let group = Group::at("/group").on(&actor.client);
         let member = require(group.join(actor.host()).payload("new").await)?;
         let members = group.members().await?;

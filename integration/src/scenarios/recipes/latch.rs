@@ -9,36 +9,37 @@ use super::prelude::*;
 const COUNT: u32 = 3;
 /// Actors move to a new latch at this interval, in nanoseconds.
 const ROUND: i64 = 3_000 * MS;
-/// The recorded argument of a count-down. That of a wait is 0.
+/// The argument that the history records for a count-down. For a wait it records 0.
 const COUNT_DOWN: i64 = 1;
 
-/// The `latch` scenario.
+/// The `latch` scenario: actors count down or wait. No waiter may pass before `COUNT` count-downs, and no two
+/// count-downs may merge into one.
 #[derive(Debug)]
-pub struct Latches;
+pub struct LatchScenario;
 
 #[async_trait]
-impl Scenario for Latches {
+impl RecipeScenario for LatchScenario {
     fn name(&self) -> &'static str {
         "latch"
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (round, id) = (format!("latch/{}", actor.journal.now() / ROUND), actor.journal.id());
         let latch = Latch::at(format!("/{round}"), COUNT).on(&actor.client);
         if actor.one_in(2) {
             let remaining = |remaining: &u32| Some(i64::from(*remaining));
-            return actor.operation(&round, (id, COUNT_DOWN), latch.count_down(), remaining).await.map(drop);
+            return actor.record_or_cancel(&round, (id, COUNT_DOWN), latch.count_down(), remaining).await.map(drop);
         }
         actor.cancel_within(2_000, actor.record_call(&round, (id, 0), latch.wait().into_future(), |()| Some(0))).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let latch = Latch::at("/latch/all", actor.actors as u32).on(&actor.client);
         latch.count_down().await?;
         Ok(latch.wait().await?)
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let rounds: BTreeSet<&str> = history
             .lines
             .iter()
@@ -53,23 +54,26 @@ impl Scenario for Latches {
     }
 }
 
-/// Returns the number of waiters that passed.
-fn check_round(history: &History, round: &str) -> Result<usize, Violation> {
+/// Checks the calls on the latch of one round, and returns the number of waiters that passed.
+fn check_round(history: &RecipeHistory, round: &str) -> Result<usize, RecipeViolation> {
     let (mut count_downs, mut results, mut passed) = (BTreeSet::new(), BTreeSet::new(), 0);
     for line in history.about(round) {
         match line.event {
-            Event::Invoked { id, value: COUNT_DOWN } => drop(count_downs.insert(id)),
-            Event::Done { id, value } if count_downs.contains(&id) => {
+            HistoryEvent::Invoked { id, value: COUNT_DOWN } => drop(count_downs.insert(id)),
+            HistoryEvent::Done { id, value } if count_downs.contains(&id) => {
                 // Every count-down on an open latch returns 0.
                 let is_new = value == 0 || results.insert(value);
                 if !is_new {
-                    return Err(Violation::at(line, format!("two count-downs both returned {value}")));
+                    return Err(RecipeViolation::at(line, format!("two count-downs both returned {value}")));
                 }
             }
-            Event::Done { .. } if count_downs.len() < COUNT as usize => {
-                return Err(Violation::at(line, format!("passed after {} of {COUNT} count-downs", count_downs.len())));
+            HistoryEvent::Done { .. } if count_downs.len() < COUNT as usize => {
+                return Err(RecipeViolation::at(
+                    line,
+                    format!("passed after {} of {COUNT} count-downs", count_downs.len()),
+                ));
             }
-            Event::Done { .. } => passed += 1,
+            HistoryEvent::Done { .. } => passed += 1,
             _ => {}
         }
     }
@@ -83,14 +87,14 @@ mod tests {
     #[test]
     fn passing_too_early_is_found() {
         let two = "a latch/1 asked 1 1, b latch/1 asked 2 1, b latch/1 done 2 1, w latch/1 asked 4 0";
-        assert_eq!(Latches.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))), Ok(1));
-        assert!(Latches.check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1"))).is_err());
+        assert_eq!(LatchScenario.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))), Ok(1));
+        assert!(LatchScenario.check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1"))).is_err());
     }
 
     #[test]
     fn merged_count_downs_are_found() {
         let both = "a latch/1 asked 1 1, b latch/1 asked 2 1, a latch/1 done 1 2";
-        assert_eq!(Latches.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
-        assert!(Latches.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
+        assert_eq!(LatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
+        assert!(LatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
     }
 }

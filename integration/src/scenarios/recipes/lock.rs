@@ -1,7 +1,7 @@
 //! Locks: one holder at a time, with increasing tokens. Plain, leased, revocable, durable and multi-lock acquisitions
 //! contend with each other.
 
-use menagerie_recipes::lock::{LockGuard, LockGuards};
+use menagerie_recipes::lock::{LockGuard, MultiLockGuard};
 use menagerie_recipes::{Lock, LossReason};
 
 use super::prelude::*;
@@ -9,13 +9,14 @@ use super::prelude::*;
 /// The two locks, in the sorted order in which `acquire_all` returns their guards.
 const NAMES: [&str; 2] = ["lock/one", "lock/other"];
 
-/// The `lock` scenario.
+/// The `lock` scenario: actors contend for two locks. Each lock must have at most one holder at a time, with increasing
+/// fencing tokens.
 #[derive(Debug)]
-pub struct Locks;
+pub struct LockScenario;
 
-/// Stashed while an actor may still own the durable lock.
+/// How sure an actor is that it still owns the durable lock. The actor stashes this value until its next step.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum DurableClaim {
+enum DurableLockClaim {
     /// An acquire or release was cancelled, or its outcome is unknown.
     Possible,
     /// The session ended while the actor held the lock.
@@ -27,19 +28,19 @@ fn lock_path(name: &str) -> String {
 }
 
 #[async_trait]
-impl Scenario for Locks {
+impl RecipeScenario for LockScenario {
     fn name(&self) -> &'static str {
         "lock"
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         // Reclaim first. Other actors wait for the durable lock, so waiting for them could deadlock.
         if let Some(claim) = actor.unstash() {
             return reclaim(actor, Some(claim)).await;
         }
         let name = NAMES[usize::from(actor.one_in(4))];
         let lock = Lock::at(lock_path(name)).on(&actor.client);
-        match actor.below(13) {
+        match actor.random_below(13) {
             0 | 1 => hold_both(actor).await,
             // A killed process would forget its durable lock and block the others for the rest of the run.
             2 | 3 if actor.journal.is_simulated() => acquire_durable(actor).await,
@@ -56,12 +57,12 @@ impl Scenario for Locks {
         }
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         reclaim(actor, actor.unstash()).await?;
         hold_both(actor).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         NAMES.iter().try_for_each(|name| holders::check_writes(history, name))?;
         holders::check(history, 1, |subject| NAMES.contains(&subject))
     }
@@ -71,18 +72,18 @@ impl Scenario for Locks {
     }
 }
 
-async fn hold_one(actor: &Actor, name: &str) -> Outcome {
+async fn hold_one(actor: &RecipeActor, name: &str) -> ScenarioResult {
     let mut request = Lock::acquire(lock_path(name)).on(&actor.client);
     if actor.one_in(2) {
-        request = request.revoke_after(actor.up_to(100));
+        request = request.revoke_after(actor.random_duration(100));
     }
     if actor.one_in(3) {
-        request = request.lease(actor.up_to(150));
+        request = request.lease(actor.random_duration(150));
     }
     let acquire = async {
-        match actor.below(6) {
+        match actor.random_below(6) {
             0 => request.try_acquire().await,
-            1 => request.timeout(actor.up_to(1_500)).await.map(Some),
+            1 => request.timeout(actor.random_duration(1_500)).await.map(Some),
             2 => request.enqueue().await?.wait().await.map(Some),
             _ => request.await.map(Some),
         }
@@ -94,11 +95,11 @@ async fn hold_one(actor: &Actor, name: &str) -> Outcome {
 }
 
 /// Acquires both locks, naming them in either order, which must not deadlock.
-async fn hold_both(actor: &Actor) -> Outcome {
+async fn hold_both(actor: &RecipeActor) -> ScenarioResult {
     let names = actor.choose(&[NAMES, [NAMES[1], NAMES[0]]]);
     let mut request = Lock::acquire_all(names.map(lock_path)).on(&actor.client);
     if !actor.is_settling && actor.one_in(4) {
-        request = request.timeout(actor.up_to(1_500));
+        request = request.timeout(actor.random_duration(1_500));
     }
     let guards = actor.maybe_cancel(800, request.into_future()).await?;
     ensure!(guards.len() == 2, "acquire_all returned {} of 2 guards", guards.len());
@@ -107,13 +108,13 @@ async fn hold_both(actor: &Actor) -> Outcome {
         _both = async { tokio::join!(actor.hold(NAMES[0], 1, &guards[0]), actor.hold(NAMES[1], 1, &guards[1])) } => {}
         _loss = guards.lost() => {}
     }
-    actor.release(guards, LockGuards::release).await
+    actor.release(guards, MultiLockGuard::release).await
 }
 
 /// Holds a lock until it is revoked. If the holder misses the request, the run never ends.
-async fn hold_until_revoked(actor: &Actor, name: &str) -> Outcome {
+async fn hold_until_revoked(actor: &RecipeActor, name: &str) -> ScenarioResult {
     let lock = Lock::at(lock_path(name)).on(&actor.client);
-    let guard = actor.maybe_cancel(800, lock.acquire().revoke_after(actor.up_to(100)).into_future()).await?;
+    let guard = actor.maybe_cancel(800, lock.acquire().revoke_after(actor.random_duration(100)).into_future()).await?;
     actor.hold(name, 1, &guard).await;
     tolerate(lock.request_revoke("enough").await)?;
     let was_deleted = matches!(guard.lost().await, LossReason::NodeDeleted);
@@ -122,16 +123,17 @@ async fn hold_until_revoked(actor: &Actor, name: &str) -> Outcome {
     Ok(())
 }
 
-async fn acquire_durable(actor: &Actor) -> Outcome {
+async fn acquire_durable(actor: &RecipeActor) -> ScenarioResult {
     let request = Lock::acquire(lock_path(NAMES[0])).on(&actor.client).durable(actor.host());
-    actor.stash(DurableClaim::Possible);
+    actor.stash(DurableLockClaim::Possible);
     let acquire = async { if actor.one_in(4) { request.try_acquire().await } else { request.await.map(Some) } };
     let Some(guard) = actor.maybe_cancel(800, acquire).await? else { return Ok(()) };
     hold_durable(actor, guard).await
 }
 
-/// Checks that the durable lock exists exactly if `claim` allows it. Succeeds once the actor no longer owns it.
-async fn reclaim(actor: &Actor, claim: Option<DurableClaim>) -> Outcome {
+/// Tries to reclaim the durable lock, which must exist if `claim` is `Certain` and must not exist if it is `None`.
+/// Succeeds only if the actor no longer owned the lock.
+async fn reclaim(actor: &RecipeActor, claim: Option<DurableLockClaim>) -> ScenarioResult {
     let lock = Lock::at(lock_path(NAMES[0])).on(&actor.client);
     let reclaimed = actor.maybe_cancel(800, lock.reclaim(actor.host())).await;
     // A failed or cancelled reclaim must leave the lock in place for the next attempt.
@@ -139,27 +141,27 @@ async fn reclaim(actor: &Actor, claim: Option<DurableClaim>) -> Outcome {
         actor.stash(claim);
     }
     let Some(guard) = reclaimed? else {
-        ensure!(claim != Some(DurableClaim::Certain), "a durable lock disappeared with its session");
+        ensure!(claim != Some(DurableLockClaim::Certain), "a durable lock disappeared with its session");
         return Ok(());
     };
     ensure!(claim.is_some(), "a durable lock still exists after its release");
     actor.journal.record_fact(NAMES[0], format!("reclaimed {}", guard.token().number()));
     hold_durable(actor, guard).await?;
     // Fail the step, so that the settle phase reclaims again and checks that the release was complete.
-    Err(Failure::Aborted("the durable lock had to be reclaimed".to_owned()))
+    Err(ScenarioFailure::Aborted("the durable lock had to be reclaimed".to_owned()))
 }
 
 /// Holds the durable lock, then either releases it or ends the session while holding it.
-async fn hold_durable(actor: &Actor, guard: LockGuard) -> Outcome {
+async fn hold_durable(actor: &RecipeActor, guard: LockGuard) -> ScenarioResult {
     actor.hold(NAMES[0], 1, &guard).await;
     if actor.one_in(3) {
         // The session ends locally even if the request fails.
         let _ = guard.client().close().await;
     }
-    actor.unstash::<DurableClaim>();
+    actor.unstash::<DurableLockClaim>();
     if guard.client().state().is_final() {
-        actor.stash(DurableClaim::Certain);
+        actor.stash(DurableLockClaim::Certain);
         return Ok(());
     }
-    actor.maybe_cancel(60, guard.release()).await.inspect_err(|_| actor.stash(DurableClaim::Possible))
+    actor.maybe_cancel(60, guard.release()).await.inspect_err(|_| actor.stash(DurableLockClaim::Possible))
 }

@@ -12,24 +12,26 @@ const MAX_STEPS: usize = 24;
 /// Actors move to a new set of steps at this interval, in nanoseconds. A simulated run only ever uses set 0.
 const ROUND: i64 = 8_000 * MS;
 
-/// The `migration` scenario. The version of a program is the number of steps that it knows.
+/// The `migration` scenario: actors run programs of different versions, and each migration step must be applied once
+/// and in order. The version of a program is the number of steps that it knows.
 #[derive(Debug)]
-pub struct Migrations;
+pub struct MigrationScenario;
 
 #[async_trait]
-impl Scenario for Migrations {
+impl RecipeScenario for MigrationScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let set = actor.journal.now() / ROUND;
         let newest = newest(actor, "started", set);
-        let version = if actor.one_in(4) { newest.saturating_sub(actor.below(3)) } else { newest + actor.below(3) };
+        let version =
+            if actor.one_in(4) { newest.saturating_sub(actor.random_below(3)) } else { newest + actor.random_below(3) };
         apply(actor, set, version.clamp(1, MAX_STEPS)).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         actor.rendezvous(NAME).await;
         let version = newest(actor, "started", 0).max(4);
         apply(actor, 0, version).await?;
@@ -38,12 +40,12 @@ impl Scenario for Migrations {
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, NAME)
     }
 
     /// Checks that the recorded steps are always a prefix of all steps, and match the steps' own writes.
-    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         commits.check_childless("/migration/0-lock")?;
         commits.replay(|tree| {
             let mut recorded = children(tree, "/migration/0");
@@ -66,19 +68,19 @@ impl Scenario for Migrations {
     }
 }
 
-/// Returns the highest version that has reached `stage` on this set, or 0.
-fn newest(actor: &Actor, stage: &str, set: i64) -> usize {
+/// Returns the highest program version that has reached `stage` (`started` or `completed`) on this set of steps, or 0.
+fn newest(actor: &RecipeActor, stage: &str, set: i64) -> usize {
     let versions = actor.journal.facts(&format!("{NAME}-{stage}/{set}"));
     versions.iter().filter_map(|version| version.parse().ok()).max().unwrap_or(0)
 }
 
 /// Runs a program, and records each step that it reports as applied.
-async fn apply(actor: &Actor, set: i64, version: usize) -> Outcome {
+async fn apply(actor: &RecipeActor, set: i64, version: usize) -> ScenarioResult {
     let completed = newest(actor, "completed", set);
     actor.journal.record_fact(&format!("{NAME}-started/{set}"), version);
     let migration = migration(actor, set, version);
-    let migration = if actor.is_settling { migration } else { migration.timeout(actor.up_to(2_000)) };
-    let applied = match actor.maybe_cancel(300, async { Ok::<_, Failure>(migration.apply().await) }).await? {
+    let migration = if actor.is_settling { migration } else { migration.timeout(actor.random_duration(2_000)) };
+    let applied = match actor.maybe_cancel(300, async { Ok::<_, ScenarioFailure>(migration.apply().await) }).await? {
         Err(Error::Migration { .. }) if version < newest(actor, "started", set) => return Ok(()),
         result => result?,
     };
@@ -86,14 +88,14 @@ async fn apply(actor: &Actor, set: i64, version: usize) -> Outcome {
     actor.journal.record_fact(&format!("{NAME}-completed/{set}"), version);
     for step in applied {
         let (id, number) = (actor.journal.id(), require(step.trim_start_matches("step-").parse::<i64>())?);
-        actor.journal.record(NAME, Event::Invoked { id, value: 0 });
-        actor.journal.record(NAME, Event::Done { id, value: set * 100 + number });
+        actor.journal.record(NAME, HistoryEvent::Invoked { id, value: 0 });
+        actor.journal.record(NAME, HistoryEvent::Done { id, value: set * 100 + number });
     }
     Ok(())
 }
 
 /// Builds a program whose steps each write their number to the same znode.
-fn migration(actor: &Actor, set: i64, version: usize) -> Migration {
+fn migration(actor: &RecipeActor, set: i64, version: usize) -> Migration {
     (1..=version).fold(Migration::at("/migration", set.to_string()).on(&actor.client), |migration, step| {
         let (path, data) = (format!("/migrated/{set}"), step.to_string());
         // In the simulation a repeated or reordered write shows in the log. Elsewhere it has to fail to be noticed.

@@ -11,68 +11,68 @@ pub mod latch;
 pub mod lock;
 pub mod master_worker;
 pub mod migration;
-pub mod names;
 pub mod partition;
-pub mod presence;
+pub mod persistent_node;
 pub mod queue;
 pub mod rate_limit;
 pub mod rw_lock;
 pub mod schema;
 pub mod semaphore;
+pub mod sequence;
 pub mod shared;
 pub mod topic;
 pub mod two_phase;
 pub mod txn;
 
-use super::scenario::Scenario;
+use super::scenario::RecipeScenario;
 
 /// The imports that most scenarios need.
 mod prelude {
     pub(super) use async_trait::async_trait;
     pub(super) use menagerie_recipes::Error;
 
-    pub(super) use crate::scenarios::actor::{Actor, POLL_INTERVAL, fence_path};
-    pub(super) use crate::scenarios::check::commits::{Commits, check_exactly_once, children, decimal};
+    pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeActor, fence_path};
+    pub(super) use crate::scenarios::check::commits::{CommittedState, check_exactly_once, children, decimal};
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
-    pub(super) use crate::scenarios::check::{History, Violation, calls, holders};
+    pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};
     pub(super) use crate::scenarios::clock::MS;
-    pub(super) use crate::scenarios::failure::{Failure, Outcome, ensure, require, tolerate};
-    pub(super) use crate::scenarios::history::Event;
+    pub(super) use crate::scenarios::failure::{ScenarioFailure, ScenarioResult, ensure, require, tolerate};
+    pub(super) use crate::scenarios::history::HistoryEvent;
     pub(super) use crate::scenarios::hold::record_hold;
-    pub(super) use crate::scenarios::scenario::Scenario;
+    pub(super) use crate::scenarios::scenario::RecipeScenario;
 }
 
 /// Creates all scenarios.
 ///
 /// The simulation passes its seed as `variant`, to select layouts and limits that only
-/// [`Scenario::check_commits`] can verify. The storm passes `None` and gets the default configurations.
-pub fn all(variant: Option<u64>) -> Vec<Box<dyn Scenario>> {
+/// [`RecipeScenario::check_commits`] can verify. The storm test passes `None` and gets the default configurations.
+pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
     vec![
-        Box::new(lock::Locks),
-        Box::new(rw_lock::RwLocks),
-        Box::new(semaphore::Semaphores::new(variant)),
-        Box::new(election::Elections),
-        Box::new(queue::Queues::new(variant)),
-        Box::new(barrier::Barriers),
-        Box::new(double_barrier::DoubleBarriers),
-        Box::new(latch::Latches),
-        Box::new(counter::Counters::new(variant)),
-        Box::new(counter::IdAllocators(counter::Counters::new(variant))),
-        Box::new(names::Sequences),
-        Box::new(shared::SharedValues),
-        Box::new(group::Groups),
-        Box::new(discovery::Services),
-        Box::new(presence::Presences { has_commit_log: variant.is_some() }),
-        Box::new(partition::Partitions),
-        Box::new(txn::Txns),
-        Box::new(two_phase::TwoPhaseCommits),
-        Box::new(topic::Topics),
-        Box::new(rate_limit::RateLimits),
-        Box::new(cache::Caches),
-        Box::new(master_worker::MasterWorkers),
-        Box::new(migration::Migrations),
-        Box::new(schema::Schemas),
+        Box::new(lock::LockScenario),
+        Box::new(rw_lock::RwLockScenario),
+        Box::new(semaphore::SemaphoreScenario::new(variant)),
+        Box::new(election::ElectionScenario),
+        Box::new(queue::QueueScenario::new(variant)),
+        Box::new(barrier::BarrierScenario),
+        Box::new(double_barrier::DoubleBarrierScenario),
+        Box::new(latch::LatchScenario),
+        Box::new(counter::CounterScenario::new(variant)),
+        Box::new(counter::IdAllocatorScenario(counter::CounterScenario::new(variant))),
+        Box::new(sequence::SequenceScenario),
+        Box::new(shared::SharedValueScenario),
+        Box::new(group::GroupScenario),
+        Box::new(discovery::DiscoveryScenario),
+        Box::new(persistent_node::PersistentNodeScenario { has_commit_log: variant.is_some() }),
+        Box::new(partition::PartitionScenario),
+        Box::new(txn::TxnScenario),
+        Box::new(two_phase::TwoPhaseScenario),
+        Box::new(topic::TopicScenario),
+        Box::new(rate_limit::RateLimitScenario),
+        Box::new(cache::CacheScenario),
+        Box::new(master_worker::MasterWorkerScenario),
+        Box::new(migration::MigrationScenario),
+        Box::new(schema::SchemaScenario),
     ]
 }
 
@@ -80,7 +80,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn Scenario>> {
 ///
 /// # Errors
 /// A name is unknown. The message lists the known names.
-pub fn named(names: Option<&str>) -> Result<Vec<Box<dyn Scenario>>, String> {
+pub fn named(names: Option<&str>) -> Result<Vec<Box<dyn RecipeScenario>>, String> {
     let mut scenarios = all(None);
     let Some(names) = names else { return Ok(scenarios) };
     let known: Vec<&str> = scenarios.iter().map(|scenario| scenario.name()).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use menagerie_recipes::partition::{Join, Share, Shares};
+use menagerie_recipes::partition::{PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream};
 use menagerie_recipes::{OnConflict, Partition};
 use tokio::time::Instant;
 
@@ -14,36 +14,40 @@ use super::prelude::*;
 
 const NAME: &str = "partition";
 
-/// The `partition` scenario.
+/// The `partition` scenario: actors join and leave a group that divides items among its members. Each item must have at
+/// most one holder at a time, and the final assignment must be even.
 #[derive(Debug)]
-pub struct Partitions;
+pub struct PartitionScenario;
 
 /// One future per held share. Each returns the name of its item after releasing it.
-type Holds<'a> = FuturesUnordered<BoxFuture<'a, Outcome<String>>>;
+type ShareFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
 }
 
-fn join(actor: &Actor, host: usize) -> Join {
+fn join(actor: &RecipeActor, host: usize) -> PartitionJoinBuilder {
     Partition::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
 }
 
 #[async_trait]
-impl Scenario for Partitions {
+impl RecipeScenario for PartitionScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         // The name is random, so that actors compete for it.
-        let join = join(actor, actor.below(actor.actors)).weight(actor.below(3) as u32).timeout(actor.up_to(800));
-        let join =
-            join.on_conflict(actor.choose(&[OnConflict::Replace, OnConflict::Wait])).rebalance_delay(actor.up_to(100));
-        let join = join.release_within(actor.one_in(2).then(|| actor.up_to(200)));
+        let join = join(actor, actor.random_below(actor.actors))
+            .weight(actor.random_below(3) as u32)
+            .timeout(actor.random_duration(800));
+        let join = join
+            .on_conflict(actor.choose(&[OnConflict::Replace, OnConflict::Wait]))
+            .rebalance_delay(actor.random_duration(100));
+        let join = join.release_within(actor.one_in(2).then(|| actor.random_duration(200)));
         let mut shares = actor.maybe_cancel(500, join.into_future()).await?;
-        let end = Instant::now() + actor.up_to(2_500);
-        let mut holds = serve(actor, &mut shares, |_| Instant::now() >= end || actor.faults_are_over()).await?;
+        let end = Instant::now() + actor.random_duration(2_500);
+        let mut holds = hold_shares(actor, &mut shares, |_| Instant::now() >= end || actor.faults_are_over()).await?;
         if actor.one_in(3) {
             // Shares that are still held must end with the membership.
             drop(shares);
@@ -56,8 +60,9 @@ impl Scenario for Partitions {
         actor.maybe_cancel(50, shares.leave()).await
     }
 
-    /// Serves until every actor has seen an even assignment, in which its own shares match the items assigned to it.
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    /// Holds shares until every actor has seen an even assignment, in which its own shares match the items assigned to
+    /// it.
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
         let mut shares = require(join.await)?;
         let (assignment, mut published, mut has_arrived) = (shares.assignment(), None, false);
@@ -69,11 +74,11 @@ impl Scenario for Partitions {
             has_arrived |= assignment.borrow().items == held.iter().cloned().collect() && is_even(actor);
             has_arrived && actor.arrive(NAME)
         };
-        drop(require(serve(actor, &mut shares, is_done).await)?);
+        drop(require(hold_shares(actor, &mut shares, is_done).await)?);
         require(shares.leave().await)
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let is_item = |subject: &str| subject.starts_with("partition/");
         let items: BTreeSet<&str> =
             history.lines.iter().map(|line| &*line.subject).filter(|subject| is_item(subject)).collect();
@@ -82,7 +87,7 @@ impl Scenario for Partitions {
     }
 
     /// Checks the order of all fenced writes, including writes whose reply was lost.
-    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         for name in children(commits.tree, "/").iter().filter(|name| name.starts_with("fence-")) {
             let tokens = commits.values(&format!("/{name}"), decimal)?;
             ensure!(tokens.is_sorted(), "/{name} was written with the tokens {tokens:?}");
@@ -96,7 +101,7 @@ impl Scenario for Partitions {
 }
 
 /// Returns whether the actors hold every item exactly once, and their loads differ by at most one.
-fn is_even(actor: &Actor) -> bool {
+fn is_even(actor: &RecipeActor) -> bool {
     let (count, mut all_held) = (items(actor.actors).len(), Vec::new());
     for number in 0..actor.actors {
         let Some(held) = actor.journal.facts(&format!("partition-held/{number}")).pop() else { return false };
@@ -109,12 +114,12 @@ fn is_even(actor: &Actor) -> bool {
 }
 
 /// Accepts and holds shares until `is_done` accepts the list of held items. Returns the shares that are still held.
-async fn serve<'a>(
-    actor: &'a Actor,
-    shares: &mut Shares,
+async fn hold_shares<'a>(
+    actor: &'a RecipeActor,
+    shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
-) -> Outcome<Holds<'a>> {
-    let (mut holds, mut held) = (Holds::new(), Vec::new());
+) -> ScenarioResult<ShareFutures<'a>> {
+    let (mut holds, mut held) = (ShareFutures::new(), Vec::new());
     while !is_done(&held) {
         tokio::select! {
             biased;
@@ -125,7 +130,7 @@ async fn serve<'a>(
                 }
             }
             next = shares.next() => {
-                let share = next.ok_or_else(|| Failure::Aborted("the stream of shares ended".to_owned()))??;
+                let share = next.ok_or_else(|| ScenarioFailure::Aborted("the stream of shares ended".to_owned()))??;
                 ensure!(items(actor.actors).iter().any(|item| item == share.item()), "unknown item {}", share.item());
                 held.push(share.item().to_owned());
                 holds.push(Box::pin(hold(actor, share)));
@@ -136,8 +141,9 @@ async fn serve<'a>(
     Ok(holds)
 }
 
-/// Writes under a share until it is recalled or lost. During faults, some shares are released late or unprompted.
-async fn hold(actor: &Actor, share: Share) -> Outcome<String> {
+/// Makes fenced writes with a share until it is recalled or lost, and returns its item. Recalled shares are sometimes
+/// released late. During faults, some shares are released without a recall.
+async fn hold(actor: &RecipeActor, share: PartitionShareGuard) -> ScenarioResult<String> {
     let (item, resource) = (share.item().to_owned(), format!("{NAME}/{}", share.item()));
     let work = async {
         loop {
@@ -145,7 +151,7 @@ async fn hold(actor: &Actor, share: Share) -> Outcome<String> {
             actor.fenced_write(&resource, share.fenced(), &share).await?;
             let releases = if share.is_recalled() { !actor.one_in(4) } else { !actor.is_settling && actor.one_in(10) };
             if releases {
-                return Ok::<_, Failure>(());
+                return Ok::<_, ScenarioFailure>(());
             }
         }
     };
@@ -154,6 +160,6 @@ async fn hold(actor: &Actor, share: Share) -> Outcome<String> {
         // A write after the loss must not overtake the next holder.
         None => actor.fenced_write(&resource, share.fenced(), &share).await?,
     }
-    actor.release(share, Share::release).await?;
+    actor.release(share, PartitionShareGuard::release).await?;
     Ok(item)
 }

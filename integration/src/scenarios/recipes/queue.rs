@@ -6,30 +6,31 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use menagerie_recipes::Queue;
-use menagerie_recipes::queue::{Delivery, Layout};
+use menagerie_recipes::queue::{Delivery, QueueLayout};
 use tokio::time::Instant;
 
 use super::prelude::*;
-use crate::scenarios::check::queue_log::{ItemLog, QueueItem, QueueObservations, QueuePaths};
+use crate::scenarios::check::queue_log::{QueueItem, QueueItemLog, QueueObservations, QueuePaths};
 use crate::scenarios::history::lock;
 
 const PATH: &str = "/queue";
-/// The subject of puts. Their argument is the number of items.
+/// The history subject of puts. The recorded argument is the number of items.
 const PUT: &str = "queue-put";
-/// The subject of acknowledgements. Their argument and result is the [`item_number`].
+/// The history subject of acknowledgements. The recorded argument and result are both the [`item_number`].
 const ACK: &str = "queue-ack";
 const MAX_BATCH: usize = 3;
 /// How far a simulated leader's clock can lag behind a client's. A request is delivered at the time of the
 /// ensemble's last event, and the leader's pings are at most this far apart.
 const MAX_CLOCK_LAG: Duration = Duration::from_millis(50);
 
-/// The `queue` scenario.
+/// The `queue` scenario: actors put and consume items. No item may be lost, have two consumers at a time, or be
+/// delivered after its acknowledgement.
 ///
 /// The simulation varies the layout and the limits, removes items by id, and accounts for every item from the
-/// transaction log. The default variant instead uses the calls that move an item to a new znode (`nack_after`,
-/// `reject` and `put_back`), and accounts for every item from the history.
-pub struct Queues {
-    layout: Layout,
+/// transaction log. The default variant instead uses the calls that move an item to a new znode (`nack_after`, `reject`
+/// and `put_back`), and accounts for every item from the history.
+pub struct QueueScenario {
+    layout: QueueLayout,
     capacity: Option<usize>,
     max_deliveries: Option<u32>,
     /// The input for the check of the transaction log, or `None` in the default variant.
@@ -37,14 +38,14 @@ pub struct Queues {
 }
 
 #[async_trait]
-impl Scenario for Queues {
+impl RecipeScenario for QueueScenario {
     fn name(&self) -> &'static str {
         "queue"
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let queue = self.queue(actor);
-        let delivery = match actor.below(15) {
+        let delivery = match actor.random_below(15) {
             0..5 => return self.put(actor).await,
             5 if self.observations.is_none() => {
                 let Some(letter) = actor.maybe_cancel(200, queue.dead_letters()).await?.pop() else { return Ok(()) };
@@ -60,7 +61,7 @@ impl Scenario for Queues {
         self.consume(actor, delivery).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         // A put into a full queue would block all actors.
         if self.capacity.is_none() {
             self.put(actor).await?;
@@ -68,7 +69,7 @@ impl Scenario for Queues {
         self.drain(actor).await
     }
 
-    async fn finish(&self, actor: &Actor) -> Outcome {
+    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         if self.observations.is_none() {
             for letter in self.queue(actor).dead_letters().await? {
                 self.queue(actor).put_back(&letter).await?;
@@ -80,7 +81,7 @@ impl Scenario for Queues {
 
     /// Checks that each delivered item was put, has one holder, and is not delivered or acknowledged again after an
     /// acknowledgement. In the default variant, also checks that no item is lost.
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check(history, 1, |subject| subject.starts_with("queue/"))?;
         let (puts, mut acknowledged_at) = (calls::of(history, PUT), BTreeMap::new());
         for call in calls::of(history, ACK).values() {
@@ -90,28 +91,28 @@ impl Scenario for Queues {
         for (id, put) in puts.iter().filter(|_| self.observations.is_none()) {
             let mut items = (0..put.value as usize).map(|index| item_number(&(*id, index, 0)));
             if let (Some((line, _)), Some(item)) = (put.done, items.find(|item| !acknowledged_at.contains_key(item))) {
-                return Err(Violation::at(line, format!("item {item} was put and then lost")));
+                return Err(RecipeViolation::at(line, format!("item {item} was put and then lost")));
             }
         }
         for line in &history.lines {
             let item = line.subject.strip_prefix("queue/").and_then(|item| item.parse::<i64>().ok());
-            let (Some(item), Event::Held { until: 1.., .. }) = (item, &line.event) else { continue };
+            let (Some(item), HistoryEvent::Held { until: 1.., .. }) = (item, &line.event) else { continue };
             if !puts.contains_key(&(item / 10)) {
-                return Err(Violation::at(line, "this item was never put"));
+                return Err(RecipeViolation::at(line, "this item was never put"));
             }
             if acknowledged_at.get(&item).is_some_and(|at| *at < line.at) {
-                return Err(Violation::at(line, "this item was delivered after its acknowledgement"));
+                return Err(RecipeViolation::at(line, "this item was delivered after its acknowledgement"));
             }
         }
         calls::check_unique(history, ACK)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let Some(observations) = self.observations.as_ref().map(lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
         ensure!(left.is_none(), "the delivered item {left:?} remains");
-        let log = require(ItemLog::read(&self.paths(), commits.log))?;
+        let log = require(QueueItemLog::read(&self.paths(), commits.log))?;
         check_exactly_once(history, PUT, &log.put)?;
         require(log.check(&observations))
     }
@@ -130,15 +131,20 @@ impl Scenario for Queues {
     }
 }
 
-impl Queues {
-    /// Creates the scenario for a variant; see [`all`](super::all).
+impl QueueScenario {
+    /// Creates the scenario. `variant` seeds the choice of layout and limits; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
         let Some(seed) = variant else {
-            return Queues { layout: Layout::Native, capacity: None, max_deliveries: None, observations: None };
+            return QueueScenario {
+                layout: QueueLayout::Native,
+                capacity: None,
+                max_deliveries: None,
+                observations: None,
+            };
         };
         let mut rng = fastrand::Rng::with_seed(seed);
-        Queues {
-            layout: Layout::ALL[seed as usize % Layout::ALL.len()],
+        QueueScenario {
+            layout: QueueLayout::ALL[seed as usize % QueueLayout::ALL.len()],
             capacity: rng.bool().then(|| rng.usize(MAX_BATCH..=5)),
             max_deliveries: rng.bool().then(|| rng.u32(1..=3)),
             observations: Some(Mutex::default()),
@@ -146,15 +152,15 @@ impl Queues {
     }
 
     /// Returns the queue, on the server's clock, because the simulation does not control the process's wall clock.
-    fn queue(&self, actor: &Actor) -> Queue<QueueItem> {
+    fn queue(&self, actor: &RecipeActor) -> Queue<QueueItem> {
         let queue = Queue::at(PATH).on(&actor.client).layout(self.layout).server_clock().consumer(actor.host());
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
 
     fn paths(&self) -> QueuePaths {
         let (items, locks) = match self.layout {
-            Layout::Kazoo => (self.sibling("entries"), self.sibling("taken")),
-            Layout::Native => (self.sibling("items"), self.sibling("locks")),
+            QueueLayout::Kazoo => (self.sibling("entries"), self.sibling("taken")),
+            QueueLayout::Native => (self.sibling("items"), self.sibling("locks")),
             _ => (PATH.to_owned(), self.sibling("locks")),
         };
         QueuePaths { items, locks, dead: self.sibling("dead"), limit: self.capacity }
@@ -162,11 +168,14 @@ impl Queues {
 
     /// Returns the path of a directory next to that of the items.
     fn sibling(&self, name: &str) -> String {
-        format!("{PATH}{}{name}", if matches!(self.layout, Layout::Kazoo | Layout::Native) { '/' } else { '-' })
+        format!(
+            "{PATH}{}{name}",
+            if matches!(self.layout, QueueLayout::Kazoo | QueueLayout::Native) { '/' } else { '-' }
+        )
     }
 
     fn has_ids(&self) -> bool {
-        matches!(self.layout, Layout::CuratorId | Layout::Native)
+        matches!(self.layout, QueueLayout::CuratorId | QueueLayout::Native)
     }
 
     fn observe<T>(&self, update: impl FnOnce(&mut QueueObservations) -> T) -> Option<T> {
@@ -174,18 +183,20 @@ impl Queues {
     }
 
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
-    async fn put(&self, actor: &Actor) -> Outcome {
-        let (id, count) = (actor.journal.id(), 1 + actor.below(MAX_BATCH));
+    async fn put(&self, actor: &RecipeActor) -> ScenarioResult {
+        let (id, count) = (actor.journal.id(), 1 + actor.random_below(MAX_BATCH));
         let items: Vec<QueueItem> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
         let mut put = queue.put_all(&items);
-        if matches!(self.layout, Layout::CuratorPriority | Layout::Kazoo | Layout::KazooPlain | Layout::Native)
-            && actor.one_in(2)
+        if matches!(
+            self.layout,
+            QueueLayout::CuratorPriority | QueueLayout::Kazoo | QueueLayout::KazooPlain | QueueLayout::Native
+        ) && actor.one_in(2)
         {
-            put = put.priority(actor.below(3) as i32);
+            put = put.priority(actor.random_below(3) as i32);
         }
-        if matches!(self.layout, Layout::CuratorDelay | Layout::Native) && actor.one_in(2) {
-            let delay = actor.up_to(1_000);
+        if matches!(self.layout, QueueLayout::CuratorDelay | QueueLayout::Native) && actor.one_in(2) {
+            let delay = actor.random_duration(1_000);
             self.observe(|seen| seen.due.insert(id, Instant::now() + delay.saturating_sub(MAX_CLOCK_LAG)));
             put = put.delay(delay);
         }
@@ -194,7 +205,7 @@ impl Queues {
         }
         // Only odd actors wait indefinitely for room, so that the even ones keep consuming.
         if !actor.is_settling && (actor.number.is_multiple_of(2) || actor.one_in(2)) {
-            put = put.timeout(actor.up_to(1_500));
+            put = put.timeout(actor.random_duration(1_500));
         }
         actor.journal.record_fact(PUT, id);
         let put = async {
@@ -203,12 +214,12 @@ impl Queues {
                 result => result.map(|()| true),
             }
         };
-        actor.operation(PUT, (id, count as i64), put, |is_put| is_put.then_some(0)).await.map(drop)
+        actor.record_or_cancel(PUT, (id, count as i64), put, |is_put| is_put.then_some(0)).await.map(drop)
     }
 
     /// Removes the items of a recent put by their id.
-    async fn remove(&self, actor: &Actor) -> Outcome {
-        let recent = actor.journal.facts(PUT).into_iter().rev().nth(actor.below(3));
+    async fn remove(&self, actor: &RecipeActor) -> ScenarioResult {
+        let recent = actor.journal.facts(PUT).into_iter().rev().nth(actor.random_below(3));
         let (queue, id) = (self.queue(actor), recent.and_then(|id| id.parse().ok()).unwrap_or(0));
         let remove = async { queue.remove(&format!("put-{id}")).await.map_err(|e| actor.classify_write_error(e)) };
         let removed = tolerate(actor.maybe_cancel(60, remove).await)?;
@@ -220,28 +231,29 @@ impl Queues {
         Ok(())
     }
 
-    async fn drain(&self, actor: &Actor) -> Outcome {
+    async fn drain(&self, actor: &RecipeActor) -> ScenarioResult {
         while let Some(delivery) = take_unless_drained(actor, &self.queue(actor)).await? {
             self.consume(actor, delivery).await?;
         }
         Ok(())
     }
 
-    async fn consume(&self, actor: &Actor, delivery: Delivery<QueueItem>) -> Outcome {
+    async fn consume(&self, actor: &RecipeActor, delivery: Delivery<QueueItem>) -> ScenarioResult {
         let (item, number) = (*delivery.payload(), item_number(delivery.payload()));
         require(self.observe(|seen| seen.check_delivery(&delivery, self.max_deliveries)).transpose())?;
         let max_ms = if actor.is_settling { 20 } else { 200 };
         record_hold(&actor.journal, &format!("queue/{number}"), 1, &*delivery, actor.idle(max_ms)).await;
         let may_move = self.observations.is_none() && !actor.is_settling;
-        match actor.below(12) {
+        match actor.random_below(12) {
             0..4 => actor.release(delivery, Delivery::nack).await,
-            4 if may_move => actor.maybe_cancel(100, delivery.nack_after(actor.up_to(300))).await,
+            4 if may_move => actor.maybe_cancel(100, delivery.nack_after(actor.random_duration(300))).await,
             5 if may_move => actor.maybe_cancel(100, delivery.reject("by choice")).await,
             _ => {
-                let ack = actor.operation(ACK, (actor.journal.id(), number), delivery.ack(), |()| Some(number)).await;
+                let ack =
+                    actor.record_or_cancel(ACK, (actor.journal.id(), number), delivery.ack(), |()| Some(number)).await;
                 self.observe(|seen| match ack {
                     Ok(()) => seen.acknowledged.insert(item),
-                    Err(Failure::Unknown(_)) => seen.maybe_acknowledged.insert(item),
+                    Err(ScenarioFailure::Unknown(_)) => seen.maybe_acknowledged.insert(item),
                     Err(_) => false,
                 });
                 ack
@@ -257,7 +269,10 @@ fn item_number(&(put, index, _): &QueueItem) -> i64 {
 
 /// Waits for an item, or returns `None` once the faults are over and the queue is empty. The `take` is never
 /// restarted, so a missed notification keeps the run from ending.
-async fn take_unless_drained(actor: &Actor, queue: &Queue<QueueItem>) -> Outcome<Option<Delivery<QueueItem>>> {
+async fn take_unless_drained(
+    actor: &RecipeActor,
+    queue: &Queue<QueueItem>,
+) -> ScenarioResult<Option<Delivery<QueueItem>>> {
     let is_drained = async || {
         // This actor's server may not have applied the puts of the others yet.
         actor.client.sync(PATH).await?;
@@ -282,7 +297,7 @@ mod tests {
 
     #[test]
     fn lost_and_repeated_items_are_found() {
-        let check = |lines: &[&str]| Queues::new(None).check(&history_of(&lines.join(", ")));
+        let check = |lines: &[&str]| QueueScenario::new(None).check(&history_of(&lines.join(", ")));
         let put = "a queue-put asked 7 1, a queue-put done 7 0";
         let taken = "b queue/70 held 8 1 1 9000000, b queue/70 ended 8 3000000";
         let ack = "b queue-ack asked 9 70, b queue-ack done 9 70";

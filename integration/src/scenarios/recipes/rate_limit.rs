@@ -12,24 +12,25 @@ const PER: Duration = Duration::from_secs(1);
 /// The tolerated difference between the members' clocks, in nanoseconds.
 const MAX_CLOCK_SKEW: i64 = 50 * MS;
 
-/// The `rate-limit` scenario.
+/// The `rate-limit` scenario: actors acquire permits. No interval may contain more than one burst of `COUNT` permits
+/// plus the refill.
 #[derive(Debug)]
-pub struct RateLimits;
+pub struct RateLimitScenario;
 
 #[async_trait]
-impl Scenario for RateLimits {
+impl RecipeScenario for RateLimitScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let limit = RateLimit::at("/rate-limit", COUNT, PER).on(&actor.client);
         let waits = actor.is_settling || actor.one_in(2);
         let acquire = async { if waits { limit.acquire().await.map(|()| true) } else { limit.try_acquire().await } };
-        actor.operation(NAME, (actor.journal.id(), 0), acquire, |granted| granted.then_some(0)).await.map(drop)
+        actor.record_or_cancel(NAME, (actor.journal.id(), 0), acquire, |granted| granted.then_some(0)).await.map(drop)
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let calls = calls::of(history, NAME);
         // Each permit was granted between the start and the end of its call.
         let mut granted: Vec<_> = calls.values().filter_map(|call| Some((call.done?.0.at, call.invoked.at))).collect();
@@ -41,7 +42,7 @@ impl Scenario for RateLimits {
                 let max = i64::from(COUNT) + i64::from(COUNT) * (to - from + MAX_CLOCK_SKEW) / PER.as_nanos() as i64;
                 if within > max {
                     let message = format!("{within} permits in {} ms, but the limit is {max}", (to - from) / MS);
-                    return Err(Violation { message, subject: NAME.to_owned(), interval: (*from, *to) });
+                    return Err(RecipeViolation { message, subject: NAME.to_owned(), interval: (*from, *to) });
                 }
             }
         }
@@ -61,14 +62,14 @@ impl Scenario for RateLimits {
 mod tests {
     use super::*;
 
-    fn permits(count: u32) -> History {
+    fn permits(count: u32) -> RecipeHistory {
         let calls = (0..count).map(|id| format!("a rate-limit asked {id} 0, a rate-limit done {id} 0"));
         history_of(&calls.collect::<Vec<_>>().join(", "))
     }
 
     #[test]
     fn exceeding_the_limit_is_found() {
-        assert_eq!(RateLimits.check(&permits(COUNT)), Ok(COUNT as usize));
-        assert!(RateLimits.check(&permits(COUNT + 2)).is_err());
+        assert_eq!(RateLimitScenario.check(&permits(COUNT)), Ok(COUNT as usize));
+        assert!(RateLimitScenario.check(&permits(COUNT + 2)).is_err());
     }
 }

@@ -6,28 +6,29 @@ use menagerie_recipes::rw_lock::{ReadGuard, WriteGuard};
 use super::prelude::*;
 
 const NAME: &str = "rw-lock";
-/// The share of a writer, which exceeds that of all readers together.
+/// The number of units that a writer holds in the history. It is also the checker's limit, so a writer excludes all
+/// other holders.
 const WRITER: i64 = 100_000;
-/// The share of an upgraded reader. It excludes readers too, but is exempt from the token check: its token dates from
-/// its read lock and can be lower than that of later readers.
+/// The number of units that an upgraded reader holds. It excludes readers too, but is exempt from the token check: its
+/// token dates from its read lock and can be lower than that of later readers.
 const UPGRADED: i64 = WRITER - 1;
 const READER: i64 = 2;
 
-/// The `rw-lock` scenario.
+/// The `rw-lock` scenario: actors read, write, upgrade and downgrade. A writer must never overlap with another holder.
 #[derive(Debug)]
-pub struct RwLocks;
+pub struct RwLockScenario;
 
 #[async_trait]
-impl Scenario for RwLocks {
+impl RecipeScenario for RwLockScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
-        let (lock, timeout) = (RwLock::at("/rw-lock").on(&actor.client), actor.up_to(1_500));
-        if actor.below(5) < 3 {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let (lock, timeout) = (RwLock::at("/rw-lock").on(&actor.client), actor.random_duration(1_500));
+        if actor.random_below(5) < 3 {
             let acquire = async {
-                match actor.below(4) {
+                match actor.random_below(4) {
                     0 => lock.read().try_acquire().await,
                     1 => lock.read().timeout(timeout).await.map(Some),
                     _ => lock.read().await.map(Some),
@@ -37,7 +38,7 @@ impl Scenario for RwLocks {
             return read(actor, reader).await;
         }
         let acquire = async {
-            match actor.below(4) {
+            match actor.random_below(4) {
                 0 => lock.write().try_acquire().await,
                 1 => lock.write().timeout(timeout).await.map(Some),
                 _ => lock.write().await.map(Some),
@@ -47,13 +48,13 @@ impl Scenario for RwLocks {
         write(actor, writer).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let lock = RwLock::at("/rw-lock").on(&actor.client);
         read(actor, lock.read().await?).await?;
         write(actor, lock.write().await?).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check_writes(history, NAME)?;
         holders::check(history, WRITER, |subject| subject == NAME)
     }
@@ -63,7 +64,7 @@ impl Scenario for RwLocks {
     }
 }
 
-async fn read(actor: &Actor, reader: ReadGuard) -> Outcome {
+async fn read(actor: &RecipeActor, reader: ReadGuard) -> ScenarioResult {
     actor.hold(NAME, READER, &reader).await;
     if actor.one_in(2) {
         return actor.release(reader, ReadGuard::release).await;
@@ -74,7 +75,7 @@ async fn read(actor: &Actor, reader: ReadGuard) -> Outcome {
     }
 }
 
-async fn write(actor: &Actor, writer: WriteGuard) -> Outcome {
+async fn write(actor: &RecipeActor, writer: WriteGuard) -> ScenarioResult {
     actor.hold(NAME, WRITER, &writer).await;
     actor.fenced_write(NAME, writer.fenced(), &writer).await?;
     if actor.one_in(2) {

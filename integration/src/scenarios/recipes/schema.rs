@@ -3,32 +3,32 @@
 use bytes::Bytes;
 use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::schema::{Allowed, Schema};
+use menagerie_recipes::schema::{FlagRequirement, Schema};
 
 use super::prelude::*;
 
 const NAME: &str = "schema";
 
-/// The `schema` scenario.
+/// The `schema` scenario: creates that break a schema rule must be rejected, and valid ones must pass.
 #[derive(Debug)]
-pub struct Schemas;
+pub struct SchemaScenario;
 
 #[async_trait]
-impl Scenario for Schemas {
+impl RecipeScenario for SchemaScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let not_empty = |data: &Bytes| if data.is_empty() { Err("empty data".to_owned()) } else { Ok(()) };
-        let schema = Schema::strict().rule("/schema-*", |rule| rule.ephemeral(Allowed::Must).data(not_empty));
+        let schema = Schema::strict().rule("/schema-*", |rule| rule.ephemeral(FlagRequirement::Must).data(not_empty));
         let (checked, id) = (require(schema)?.on(&actor.client), actor.journal.id());
         let path = format!("/schema-{id}");
         for (data, mode) in [("", CreateMode::Ephemeral), ("1", CreateMode::Persistent)] {
             let result = checked.create(&path, data, mode).await;
             ensure!(matches!(result, Err(Error::Schema { .. })), "creating {data:?} as {mode:?} returned {result:?}");
         }
-        actor.operation(NAME, (id, 0), checked.create(&path, "1", CreateMode::Ephemeral), |_| Some(0)).await?;
+        actor.record_or_cancel(NAME, (id, 0), checked.create(&path, "1", CreateMode::Ephemeral), |_| Some(0)).await?;
         actor.maybe_cancel(100, checked.delete(&path, Version::Any)).await
     }
 }

@@ -1,7 +1,8 @@
-//! Semaphores: permits are granted in order and never exceed the limit. Odd variants change the limit at run time.
+//! Semaphores: permits are granted in order and never exceed the limit. Simulations with an odd seed change the limit
+//! at run time.
 
 use menagerie_core::state::tree::DataTree;
-use menagerie_recipes::semaphore::{Permit, Permits, Semaphore};
+use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit, SemaphorePermit};
 
 use super::prelude::*;
 
@@ -9,23 +10,26 @@ const NAME: &str = "semaphore";
 /// The znode that stores a changing limit.
 const LIMIT_PATH: &str = "/semaphore-limit";
 
-/// The `semaphore` scenario.
+/// The `semaphore` scenario: actors acquire one or more permits, which must be granted in order and within the limit.
 #[derive(Debug)]
-pub struct Semaphores {
+pub struct SemaphoreScenario {
     is_resizable: bool,
     max_permits: u32,
 }
 
-impl Semaphores {
-    /// Creates the scenario for a variant; see [`all`](super::all).
+impl SemaphoreScenario {
+    /// Creates the scenario. An odd `variant` makes the limit change at run time; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
         let is_resizable = variant.is_some_and(|seed| seed % 2 == 1);
-        Semaphores { is_resizable, max_permits: if is_resizable { 4 } else { 3 } }
+        SemaphoreScenario { is_resizable, max_permits: if is_resizable { 4 } else { 3 } }
     }
 
-    fn semaphore(&self, actor: &Actor) -> Semaphore {
-        let permits =
-            if self.is_resizable { Permits::Shared(LIMIT_PATH.into()) } else { Permits::Fixed(self.max_permits) };
+    fn semaphore(&self, actor: &RecipeActor) -> Semaphore {
+        let permits = if self.is_resizable {
+            SemaphoreLimit::Shared(LIMIT_PATH.into())
+        } else {
+            SemaphoreLimit::Fixed(self.max_permits)
+        };
         Semaphore::at("/semaphore", permits).on(&actor.client)
     }
 
@@ -36,27 +40,29 @@ impl Semaphores {
 }
 
 #[async_trait]
-impl Scenario for Semaphores {
+impl RecipeScenario for SemaphoreScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (semaphore, max_permits) = (self.semaphore(actor), self.max_permits as usize);
         if self.is_resizable && (!actor.journal.has_fact(NAME, "resized") || actor.one_in(5)) {
             // Never cancelled, because it could then take effect after the final resize in the settle phase.
-            semaphore.resize(actor.below(max_permits + 1) as u32).await?;
+            semaphore.resize(actor.random_below(max_permits + 1) as u32).await?;
             actor.journal.record_fact(NAME, "resized");
             return Ok(());
         }
-        let (mode, mut request) = (actor.below(6), semaphore.acquire_many(1 + actor.below(max_permits) as u32));
-        // Requests above the current limit block until it rises, so one actor must always reach the settle phase.
+        let (mode, mut request) =
+            (actor.random_below(6), semaphore.acquire_many(1 + actor.random_below(max_permits) as u32));
+        // A request for more permits than the current limit blocks until the limit rises. To avoid a deadlock, actor 0
+        // never waits without a timeout, so it always reaches `settle`, which restores the limit to `max_permits`.
         let must_not_block = self.is_resizable && actor.number == 0;
         if mode == 0 || must_not_block {
-            request = request.timeout(actor.up_to(1_500));
+            request = request.timeout(actor.random_duration(1_500));
         }
         if actor.one_in(3) {
-            request = request.lease(actor.up_to(150));
+            request = request.lease(actor.random_duration(150));
         }
         let acquire = async {
             match mode {
@@ -66,25 +72,25 @@ impl Scenario for Semaphores {
             }
         };
         let Some(permit) = actor.maybe_cancel(800, acquire).await? else { return Ok(()) };
-        actor.hold_and_release(NAME, permit.count() as i64, permit, Permit::release).await
+        actor.hold_and_release(NAME, permit.count() as i64, permit, SemaphorePermit::release).await
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let semaphore = self.semaphore(actor);
         if self.is_resizable {
             semaphore.resize(self.max_permits).await?;
         }
         let permit = semaphore.acquire_many(2).await?;
-        actor.hold_and_release(NAME, permit.count() as i64, permit, Permit::release).await
+        actor.hold_and_release(NAME, permit.count() as i64, permit, SemaphorePermit::release).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check(history, i64::from(self.max_permits), |subject| subject == NAME)
     }
 
     /// Checks that permits go to the first waiter, and that the limit allowed them at some point since that waiter
     /// became first. After the limit falls, existing leases may exceed it, but no lease may be added.
-    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let (mut first, mut leases, mut limit) = (None, 0, 0);
         commits.replay(|tree| {
             let (before, waiters) = (leases, children(tree, "/semaphore/locks"));

@@ -1,32 +1,33 @@
 //! Shared values: a compare-and-set replaces the value that was read, at most once, and watchers see the last value.
 
-use menagerie_recipes::Shared;
+use menagerie_recipes::SharedValue;
 
 use super::prelude::*;
 
 const NAME: &str = "shared";
 const PATH: &str = "/shared";
 
-/// The `shared` scenario. Each write stores its own id.
+/// The `shared` scenario: actors update one value with compare-and-set, and no value may be replaced twice. Each write
+/// stores its own id.
 #[derive(Debug)]
-pub struct SharedValues;
+pub struct SharedValueScenario;
 
 #[async_trait]
-impl Scenario for SharedValues {
+impl RecipeScenario for SharedValueScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    /// Records the replaced value as the result, which must be unique.
-    async fn act(&self, actor: &Actor) -> Outcome {
-        let shared = actor.maybe_cancel(60, Shared::open(PATH, 0_i64).on(&actor.client).into_future()).await?;
+    /// Reads the value and tries to replace it. Records the replaced value as the call's result, which must be unique.
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let shared = actor.maybe_cancel(60, SharedValue::open(PATH, 0_i64).on(&actor.client).into_future()).await?;
         let (old, id) = (actor.maybe_cancel(200, shared.get()).await?, actor.journal.id());
         let write = shared.set_if(old.revision, &id);
-        actor.operation(NAME, (id, old.value), write, |new| new.is_some().then_some(old.value)).await.map(drop)
+        actor.record_or_cancel(NAME, (id, old.value), write, |new| new.is_some().then_some(old.value)).await.map(drop)
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
-        let shared = Shared::open(PATH, 0_i64).on(&actor.client).await?;
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+        let shared = SharedValue::open(PATH, 0_i64).on(&actor.client).await?;
         let watch = shared.watch().await?;
         while watch.has_changed().is_ok() {
             let seen = watch.borrow().value;
@@ -35,14 +36,14 @@ impl Scenario for SharedValues {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(Failure::Aborted("the watch ended".to_owned()))
+        Err(ScenarioFailure::Aborted("the watch ended".to_owned()))
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(PATH, |data| decimal(data).filter(|id| *id > 0))?)
     }
 

@@ -2,65 +2,66 @@
 
 use futures_util::StreamExt;
 use menagerie_recipes::Topic;
-use menagerie_recipes::topic::{Retention, Start, Token};
+use menagerie_recipes::topic::{ResumeToken, RetentionPolicy, StartPosition};
 
 use super::prelude::*;
 
 const NAME: &str = "topic";
 const PUBLISH: &str = "topic-publish";
 
-/// The `topic` scenario.
+/// The `topic` scenario: actors publish and subscribe. Every subscriber must read every published message once, in the
+/// same order.
 #[derive(Debug)]
-pub struct Topics;
+pub struct TopicScenario;
 
 /// The position of a reader: the number of messages read, and the token of the last one.
 #[derive(Default)]
-struct Cursor(i64, Option<Token>);
+struct TopicCursor(i64, Option<ResumeToken>);
 
-fn topic(actor: &Actor) -> Topic<i64> {
-    Topic::at("/topic").on(&actor.client).retention(Retention::Forever)
+fn topic(actor: &RecipeActor) -> Topic<i64> {
+    Topic::at("/topic").on(&actor.client).retention(RetentionPolicy::Forever)
 }
 
 #[async_trait]
-impl Scenario for Topics {
+impl RecipeScenario for TopicScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         if actor.one_in(2) {
             return publish(actor).await;
         }
-        let mut cursor: Cursor = actor.unstash().filter(|_| !actor.one_in(4)).unwrap_or_default();
+        let mut cursor: TopicCursor = actor.unstash().filter(|_| !actor.one_in(4)).unwrap_or_default();
         let outcome = actor.cancel_within(400, read(actor, &mut cursor, i64::MAX)).await;
         actor.stash(cursor);
         outcome
     }
 
     /// Reads all messages, with a second subscription that resumes where the first one stopped.
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         if !actor.journal.has_fact(NAME, actor.number) {
             publish(actor).await?;
             actor.journal.record_fact(NAME, actor.number);
         }
         actor.rendezvous(NAME).await;
         actor.client.sync("/topic").await?;
-        let (length, mut cursor) = (topic(actor).len().await? as i64, Cursor::default());
+        let (length, mut cursor) = (topic(actor).len().await? as i64, TopicCursor::default());
         read(actor, &mut cursor, length / 2).await?;
         read(actor, &mut cursor, length).await
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let read = calls::check_order(history, NAME)?;
         for (id, call) in calls::of(history, PUBLISH) {
             if let (Some((line, _)), false) = (call.done, read.contains(&id)) {
-                return Err(Violation::at(line, format!("message {id} was published, but never delivered")));
+                return Err(RecipeViolation::at(line, format!("message {id} was published, but never delivered")));
             }
         }
         Ok(read.len())
     }
 
-    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         commits.check_childless("/topic/receipts")
     }
 
@@ -69,18 +70,19 @@ impl Scenario for Topics {
     }
 }
 
-async fn publish(actor: &Actor) -> Outcome {
+async fn publish(actor: &RecipeActor) -> ScenarioResult {
     let (topic, id) = (topic(actor), actor.journal.id());
-    actor.operation(PUBLISH, (id, 0), topic.publish(&id), |()| Some(0)).await
+    actor.record_or_cancel(PUBLISH, (id, 0), topic.publish(&id), |()| Some(0)).await
 }
 
 /// Subscribes at `cursor` and advances it until `length` messages have been read.
-async fn read(actor: &Actor, cursor: &mut Cursor, length: i64) -> Outcome {
-    let mut messages = topic(actor).subscribe(cursor.1.map_or(Start::Beginning, Start::Token)).await?;
+async fn read(actor: &RecipeActor, cursor: &mut TopicCursor, length: i64) -> ScenarioResult {
+    let mut messages = topic(actor).subscribe(cursor.1.map_or(StartPosition::Beginning, StartPosition::Token)).await?;
     while cursor.0 < length {
-        let message = messages.next().await.ok_or_else(|| Failure::Aborted("the subscription ended".to_owned()))??;
-        actor.journal.record(NAME, Event::Found { position: cursor.0, value: message.payload });
-        *cursor = Cursor(cursor.0 + 1, Some(message.token));
+        let message =
+            messages.next().await.ok_or_else(|| ScenarioFailure::Aborted("the subscription ended".to_owned()))??;
+        actor.journal.record(NAME, HistoryEvent::Found { position: cursor.0, value: message.payload });
+        *cursor = TopicCursor(cursor.0 + 1, Some(message.token));
     }
     Ok(())
 }
@@ -92,7 +94,7 @@ mod tests {
     #[test]
     fn a_lost_message_is_found() {
         let published = "a topic-publish asked 7 0, a topic-publish done 7 0";
-        assert_eq!(Topics.check(&history_of(&format!("{published}, b topic found 0 7"))), Ok(1));
-        assert!(Topics.check(&history_of(&format!("{published}, b topic found 0 8"))).is_err());
+        assert_eq!(TopicScenario.check(&history_of(&format!("{published}, b topic found 0 7"))), Ok(1));
+        assert!(TopicScenario.check(&history_of(&format!("{published}, b topic found 0 8"))).is_err());
     }
 }

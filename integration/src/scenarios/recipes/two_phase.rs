@@ -1,11 +1,12 @@
-//! Two-phase commit: all parties learn the same decision, a commit needs a yes from every site, and a vote stays
-//! until its site acknowledges the decision.
+//! Two-phase commit: all parties learn the same decision, a commit needs a yes from every participant, and a vote stays
+//! until its participant acknowledges the decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use menagerie_recipes::two_phase::{
-    BoundTwoPhaseTxn, Coordinator, Decision, Participant, TwoPhaseTxn, UnfinishedTxn, Vote, VoteOutcome,
+    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseTxn, TwoPhaseTxnHandle, TwoPhaseVote,
+    UnfinishedTxn, VoteOutcome,
 };
 
 use super::prelude::*;
@@ -13,50 +14,51 @@ use crate::scenarios::check::votes;
 
 const NAME: &str = "two-phase";
 const PATH: &str = "/two-phase";
-const SITES: [&str; 3] = ["bank", "mill", "shop"];
-/// The subject of the facts that give a transaction's id and its decision in full.
+const PARTICIPANTS: [&str; 3] = ["bank", "mill", "shop"];
+/// The history subject under which actors record a transaction's id and the full text of its decision.
 const DECIDED: &str = "two-phase-decided";
 
-/// The `two-phase` scenario.
+/// The `two-phase` scenario: actors coordinate transactions and vote in them. All parties must learn the same decision,
+/// and a commit needs a yes from every participant.
 ///
 /// Each transaction has its own subject in the history. `Found` records a decision and `Done` a counted vote, with 1
-/// for commit or yes. The facts `counted SITE` and `acknowledging SITE` track the progress of each site.
+/// for commit or yes. The facts `counted NAME` and `acknowledging NAME` track the progress of each participant.
 #[derive(Debug)]
-pub struct TwoPhaseCommits;
+pub struct TwoPhaseScenario;
 
 #[async_trait]
-impl Scenario for TwoPhaseCommits {
+impl RecipeScenario for TwoPhaseScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let transactions = transactions(actor);
         if actor.one_in(4) {
-            let mut sites = SITES.to_vec();
-            sites.rotate_left(actor.below(SITES.len()));
-            sites.truncate(1 + actor.below(SITES.len()));
-            let mut request = transactions.coordinate(sites);
+            let mut participants = PARTICIPANTS.to_vec();
+            participants.rotate_left(actor.random_below(PARTICIPANTS.len()));
+            participants.truncate(1 + actor.random_below(PARTICIPANTS.len()));
+            let mut request = transactions.coordinate(participants);
             if actor.one_in(2) {
-                request = request.timeout(Duration::from_millis(50) + actor.up_to(500));
+                request = request.timeout(Duration::from_millis(50) + actor.random_duration(500));
             }
             return coordinate(actor, actor.maybe_cancel(80, request.begin()).await?).await;
         }
         let list = actor.cancel_within(200, unfinished(actor)).await?;
-        let Some(UnfinishedTxn { id, participants: sites, .. }) = list.get(actor.below(list.len().max(1))) else {
+        let Some(UnfinishedTxn { id, participants, .. }) = list.get(actor.random_below(list.len().max(1))) else {
             return Ok(());
         };
         if actor.one_in(3) {
-            let resume = async { unless_gone(transactions.resume(id).await) };
+            let resume = async { tolerate_no_node(transactions.resume(id).await) };
             return coordinate(actor, actor.cancel_within(200, resume).await?).await;
         }
-        let site = actor.cancel_within(200, open_site(actor, id, &actor.choose(sites))).await?;
-        actor.cancel_within(100, vote(actor, &site)).await?;
-        actor.cancel_within(700, acknowledge(actor, &site)).await
+        let participant = actor.cancel_within(200, open_participant(actor, id, &actor.choose(participants))).await?;
+        actor.cancel_within(100, vote(actor, &participant)).await?;
+        actor.cancel_within(700, acknowledge(actor, &participant)).await
     }
 
-    /// Acts as the coordinator and as all sites of every unfinished transaction, until none is left.
-    async fn settle(&self, actor: &Actor) -> Outcome {
+    /// Acts as the coordinator and as all participants of every unfinished transaction, until none is left.
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         // After this round trip, a cancelled `begin` of this actor has either taken effect or never will.
         unfinished(actor).await?;
         loop {
@@ -65,50 +67,51 @@ impl Scenario for TwoPhaseCommits {
                 return Ok(());
             }
             for transaction in &list {
-                let (decided, served) = tokio::join!(decide(actor, &transaction.id), serve(actor, transaction));
+                let (decided, served) =
+                    tokio::join!(decide(actor, &transaction.id), act_as_participants(actor, transaction));
                 tolerate(decided).and(tolerate(served))?;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Checks that a transaction commits if all sites vote yes.
-    async fn finish(&self, actor: &Actor) -> Outcome {
-        let (coordinator, mut sites) = (transactions(actor).coordinate(SITES).begin().await?, Vec::new());
-        for name in SITES {
-            let site = transactions(actor).participant(coordinator.id(), name).await?;
-            site.vote(Vote::Yes, "").await?;
-            sites.push(site);
+    /// Checks that a transaction commits if all participants vote yes.
+    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
+        let (coordinator, mut participants) = (transactions(actor).coordinate(PARTICIPANTS).begin().await?, Vec::new());
+        for name in PARTICIPANTS {
+            let participant = transactions(actor).participant(coordinator.id(), name).await?;
+            participant.vote(TwoPhaseVote::Yes, "").await?;
+            participants.push(participant);
         }
         let decision = coordinator.decision().await?;
         ensure!(decision.is_committed(), "all sites voted yes, but the decision is {decision}");
-        for site in &sites {
-            acknowledge(actor, site).await?;
+        for participant in &participants {
+            acknowledge(actor, participant).await?;
         }
         Ok(coordinator.finished().await?)
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         let (mut decisions, mut vetoed) = (BTreeMap::new(), BTreeSet::new());
         for line in history.lines.iter().filter(|line| line.subject.starts_with("two-phase/")) {
             match line.event {
-                Event::Done { value: 0, .. } => drop(vetoed.insert(&line.subject)),
-                Event::Found { value, .. } if *decisions.entry(&line.subject).or_insert(value) != value => {
-                    return Err(Violation::at(line, "committed for some parties and aborted for others"));
+                HistoryEvent::Done { value: 0, .. } => drop(vetoed.insert(&line.subject)),
+                HistoryEvent::Found { value, .. } if *decisions.entry(&line.subject).or_insert(value) != value => {
+                    return Err(RecipeViolation::at(line, "committed for some parties and aborted for others"));
                 }
                 _ => {}
             }
             if vetoed.contains(&line.subject) && decisions.get(&line.subject) == Some(&1) {
-                return Err(Violation::at(line, "committed although a site voted no"));
+                return Err(RecipeViolation::at(line, "committed although a site voted no"));
             }
         }
         Ok(decisions.len())
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
-        let is_acknowledged = |id: &str, site: &str| {
-            history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(site))
+        let is_acknowledged = |id: &str, participant: &str| {
+            history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(participant))
         };
         commits.replay(|tree| require(votes::check_step(tree, PATH, &mut states, is_acknowledged)))?;
         for (id, reported) in history.facts(DECIDED).filter_map(|fact| fact.split_once(' ')) {
@@ -119,7 +122,7 @@ impl Scenario for TwoPhaseCommits {
     }
 }
 
-fn transactions(actor: &Actor) -> BoundTwoPhaseTxn {
+fn transactions(actor: &RecipeActor) -> TwoPhaseTxnHandle {
     TwoPhaseTxn::at(PATH).on(&actor.client)
 }
 
@@ -127,31 +130,32 @@ fn subject(id: &str) -> String {
     format!("{NAME}/{id}")
 }
 
-/// Returns whether any actor has recorded that the site reached `stage` in the transaction.
-fn has_reached(actor: &Actor, stage: &str, id: &str, site: &str) -> bool {
-    actor.journal.has_fact(&subject(id), format!("{stage} {site}"))
+/// Returns whether any actor has recorded that the participant reached `stage` in transaction `id`.
+fn has_reached(actor: &RecipeActor, stage: &str, id: &str, participant: &str) -> bool {
+    actor.journal.has_fact(&subject(id), format!("{stage} {participant}"))
 }
 
-/// Returns the vote of a site. It depends only on the arguments, because several actors can be the same site.
-fn vote_of(id: &str, site: &str) -> Vote {
-    let sum: u32 = id.bytes().chain(site.bytes()).map(u32::from).sum();
-    if sum.is_multiple_of(5) { Vote::No } else { Vote::Yes }
+/// Returns the vote of a participant. It depends only on the arguments, because several actors can act as the same
+/// participant.
+fn vote_of(id: &str, participant: &str) -> TwoPhaseVote {
+    let sum: u32 = id.bytes().chain(participant.bytes()).map(u32::from).sum();
+    if sum.is_multiple_of(5) { TwoPhaseVote::No } else { TwoPhaseVote::Yes }
 }
 
-/// Tolerates that other actors have finished and removed the transaction.
-fn unless_gone<T>(result: Result<T, Error>) -> Outcome<T> {
+/// Maps a `NoNode` error to a tolerated failure, because other actors may have finished and removed the transaction.
+fn tolerate_no_node<T>(result: Result<T, Error>) -> ScenarioResult<T> {
     match result {
-        Err(Error::Client(error)) if error.is_no_node() => Err(Failure::Aborted(error.to_string())),
+        Err(Error::Client(error)) if error.is_no_node() => Err(ScenarioFailure::Aborted(error.to_string())),
         result => Ok(result?),
     }
 }
 
-fn record_decision(actor: &Actor, id: &str, decision: &Decision) {
-    actor.journal.record(&subject(id), Event::Found { position: 0, value: i64::from(decision.is_committed()) });
+fn record_decision(actor: &RecipeActor, id: &str, decision: &TwoPhaseDecision) {
+    actor.journal.record(&subject(id), HistoryEvent::Found { position: 0, value: i64::from(decision.is_committed()) });
     actor.journal.record_fact(DECIDED, format!("{id} {decision}"));
 }
 
-async fn unfinished(actor: &Actor) -> Outcome<Vec<UnfinishedTxn>> {
+async fn unfinished(actor: &RecipeActor) -> ScenarioResult<Vec<UnfinishedTxn>> {
     let list = transactions(actor).unfinished().await?;
     for UnfinishedTxn { id, decision, .. } in &list {
         if let Some(decision) = decision {
@@ -162,52 +166,57 @@ async fn unfinished(actor: &Actor) -> Outcome<Vec<UnfinishedTxn>> {
 }
 
 /// Aborts the transaction or waits for its votes, for a limited time.
-async fn coordinate(actor: &Actor, coordinator: Coordinator) -> Outcome {
+async fn coordinate(actor: &RecipeActor, coordinator: TwoPhaseCoordinator) -> ScenarioResult {
     let decide = async {
-        unless_gone(if actor.one_in(6) { coordinator.abort("by choice").await } else { coordinator.decision().await })
+        tolerate_no_node(if actor.one_in(6) {
+            coordinator.abort("by choice").await
+        } else {
+            coordinator.decision().await
+        })
     };
     record_decision(actor, coordinator.id(), &actor.cancel_within(900, decide).await?);
-    actor.cancel_within(400, async { unless_gone(coordinator.finished().await) }).await
+    actor.cancel_within(400, async { tolerate_no_node(coordinator.finished().await) }).await
 }
 
 /// Takes over as the coordinator and waits until the transaction is finished.
-async fn decide(actor: &Actor, id: &str) -> Outcome {
-    let coordinator = unless_gone(transactions(actor).resume(id).await)?;
-    record_decision(actor, id, &unless_gone(coordinator.decision().await)?);
-    unless_gone(coordinator.finished().await)
+async fn decide(actor: &RecipeActor, id: &str) -> ScenarioResult {
+    let coordinator = tolerate_no_node(transactions(actor).resume(id).await)?;
+    record_decision(actor, id, &tolerate_no_node(coordinator.decision().await)?);
+    tolerate_no_node(coordinator.finished().await)
 }
 
-/// Votes and acknowledges as every site of the transaction.
-async fn serve(actor: &Actor, transaction: &UnfinishedTxn) -> Outcome {
-    let sites = transaction.participants.iter().map(|name| async move {
-        let site = open_site(actor, &transaction.id, name).await?;
-        vote(actor, &site).await?;
-        acknowledge(actor, &site).await
+/// Votes and acknowledges as every participant of the transaction.
+async fn act_as_participants(actor: &RecipeActor, transaction: &UnfinishedTxn) -> ScenarioResult {
+    let participants = transaction.participants.iter().map(|name| async move {
+        let participant = open_participant(actor, &transaction.id, name).await?;
+        vote(actor, &participant).await?;
+        acknowledge(actor, &participant).await
     });
-    futures_util::future::join_all(sites).await.into_iter().try_for_each(|outcome| tolerate(outcome).map(drop))
+    futures_util::future::join_all(participants).await.into_iter().try_for_each(|outcome| tolerate(outcome).map(drop))
 }
 
-/// Opens a site, which must find its earlier vote.
-async fn open_site(actor: &Actor, id: &str, name: &str) -> Outcome<Participant> {
+/// Opens a participant's handle, and checks that it finds its earlier vote unless it has begun to acknowledge the
+/// decision.
+async fn open_participant(actor: &RecipeActor, id: &str, name: &str) -> ScenarioResult<TwoPhaseParticipant> {
     let was_counted = has_reached(actor, "counted", id, name);
-    let site = unless_gone(transactions(actor).participant(id, name).await)?;
+    let participant = tolerate_no_node(transactions(actor).participant(id, name).await)?;
     let must_find_vote = was_counted && !has_reached(actor, "acknowledging", id, name);
-    ensure!(!must_find_vote || site.voted() == Some(vote_of(id, name)), "{name} lost its vote on {id}");
-    Ok(site)
+    ensure!(!must_find_vote || participant.voted() == Some(vote_of(id, name)), "{name} lost its vote on {id}");
+    Ok(participant)
 }
 
-async fn vote(actor: &Actor, site: &Participant) -> Outcome {
-    let (id, name) = (site.id(), site.name());
-    let result = site.vote(vote_of(id, name), name).await;
-    // Another actor may have acted as the same site and acknowledged in the meantime.
+async fn vote(actor: &RecipeActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
+    let (id, name) = (participant.id(), participant.name());
+    let result = participant.vote(vote_of(id, name), name).await;
+    // Another actor may have acted as the same participant and acknowledged in the meantime.
     let is_acknowledged = has_reached(actor, "acknowledging", id, name);
     if is_acknowledged && matches!(&result, Err(Error::Client(error)) if error.is_bad_version()) {
-        return Err(Failure::Aborted("the site has already acknowledged".to_owned()));
+        return Err(ScenarioFailure::Aborted("the site has already acknowledged".to_owned()));
     }
-    match unless_gone(result)? {
+    match tolerate_no_node(result)? {
         VoteOutcome::Counted => {
-            let value = i64::from(vote_of(id, name) == Vote::Yes);
-            actor.journal.record(&subject(id), Event::Done { id: actor.journal.id(), value });
+            let value = i64::from(vote_of(id, name) == TwoPhaseVote::Yes);
+            actor.journal.record(&subject(id), HistoryEvent::Done { id: actor.journal.id(), value });
             actor.journal.record_fact(&subject(id), format!("counted {name}"));
         }
         VoteOutcome::TooLate(decision) => {
@@ -219,24 +228,24 @@ async fn vote(actor: &Actor, site: &Participant) -> Outcome {
 }
 
 /// Waits for the decision and acknowledges it.
-async fn acknowledge(actor: &Actor, site: &Participant) -> Outcome {
-    let (id, name) = (site.id(), site.name());
-    let result = site.decision().await;
+async fn acknowledge(actor: &RecipeActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
+    let (id, name) = (participant.id(), participant.name());
+    let result = participant.decision().await;
     if matches!(&result, Err(Error::Client(error)) if error.is_no_node()) {
         let is_waiting = has_reached(actor, "counted", id, name) && !has_reached(actor, "acknowledging", id, name);
         ensure!(!is_waiting, "{id} was removed before {name}, which had voted, learned the decision");
     }
-    record_decision(actor, id, &unless_gone(result)?);
+    record_decision(actor, id, &tolerate_no_node(result)?);
     actor.journal.record_fact(&subject(id), format!("acknowledging {name}"));
-    unless_gone(site.done().await)
+    tolerate_no_node(participant.done().await)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn check(lines: &str) -> Result<usize, Violation> {
-        TwoPhaseCommits.check(&history_of(lines))
+    fn check(lines: &str) -> Result<usize, RecipeViolation> {
+        TwoPhaseScenario.check(&history_of(lines))
     }
 
     #[test]

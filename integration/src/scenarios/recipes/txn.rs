@@ -1,6 +1,6 @@
 //! Transactions: transfers between accounts are serializable, applied at most once, and preserve the total.
 
-use menagerie_recipes::Txn;
+use menagerie_recipes::TxnRunner;
 
 use super::prelude::*;
 
@@ -9,21 +9,22 @@ const ACCOUNTS: [&str; 3] = ["/txn/ann", "/txn/bob", "/txn/cid"];
 /// The znode that stores the id of the last transaction.
 const LAST: &str = "/txn/last";
 
-/// The `txn` scenario.
+/// The `txn` scenario: actors transfer amounts between three accounts. The transfers must be serializable, applied at
+/// most once, and preserve the total.
 #[derive(Debug)]
-pub struct Txns;
+pub struct TxnScenario;
 
 #[async_trait]
-impl Scenario for Txns {
+impl RecipeScenario for TxnScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    /// Records the preceding transaction as the result, which must be unique.
-    async fn act(&self, actor: &Actor) -> Outcome {
-        let (transactions, id) = (Txn::new().on(&actor.client), actor.journal.id());
-        let (from, amount) = (actor.below(ACCOUNTS.len()), 1 + actor.below(9) as i64);
-        let to = (from + 1 + actor.below(ACCOUNTS.len() - 1)) % ACCOUNTS.len();
+    /// Runs one transfer. Records the id of the preceding transaction as the call's result, which must be unique.
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let (transactions, id) = (TxnRunner::new().on(&actor.client), actor.journal.id());
+        let (from, amount) = (actor.random_below(ACCOUNTS.len()), 1 + actor.random_below(9) as i64);
+        let to = (from + 1 + actor.random_below(ACCOUNTS.len() - 1)) % ACCOUNTS.len();
         let transfer = transactions.run(|txn| async move {
             let mut balances = [0_i64; ACCOUNTS.len()];
             for (balance, account) in balances.iter_mut().zip(ACCOUNTS) {
@@ -41,13 +42,13 @@ impl Scenario for Txns {
                 result => result.map(Some),
             }
         };
-        let read = actor.operation(NAME, (id, 0), transfer, |read| read.map(|(_, previous)| previous)).await?;
-        let (balances, _) = read.ok_or_else(|| Failure::Aborted("too many conflicts".to_owned()))?;
+        let read = actor.record_or_cancel(NAME, (id, 0), transfer, |read| read.map(|(_, previous)| previous)).await?;
+        let (balances, _) = read.ok_or_else(|| ScenarioFailure::Aborted("too many conflicts".to_owned()))?;
         ensure!(balances.iter().sum::<i64>() == 0, "the balances {balances:?} do not add up to 0");
         Ok(())
     }
 
-    async fn finish(&self, actor: &Actor) -> Outcome {
+    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         let mut total = 0;
         for account in ACCOUNTS {
             total += match actor.client.get_data(account).await {
@@ -59,11 +60,11 @@ impl Scenario for Txns {
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(LAST, decimal)?)
     }
 

@@ -1,25 +1,25 @@
 //! The command line of `simulate --recipes`.
 
 use super::options::RecipeSimOptions;
-use super::planted::PlantedBug;
+use super::planted::RecipeSimBug;
 use super::runner::{self, RecipeSimReport};
-use crate::sim::Violation;
+use crate::sim::SimViolation;
 use crate::sim::command::Simulation;
 
-/// Runs the scenario with this name from the command line.
+/// The command-line entry point of the recipe simulation, for the scenario with this name.
 #[derive(Debug)]
 pub struct RecipeSimulation(pub &'static str);
 
 impl Simulation for RecipeSimulation {
-    type Bug = PlantedBug;
+    type Bug = RecipeSimBug;
     type Report = RecipeSimReport;
-    const BUGS: &'static [(PlantedBug, &'static str)] = &PlantedBug::ALL;
+    const BUGS: &'static [(RecipeSimBug, &'static str)] = &RecipeSimBug::ALL;
 
-    fn run(&self, seed: u64, planted: Option<PlantedBug>) -> Result<RecipeSimReport, Violation> {
+    fn run(&self, seed: u64, planted: Option<RecipeSimBug>) -> Result<RecipeSimReport, SimViolation> {
         runner::run(self.0, &RecipeSimOptions { planted, ..RecipeSimOptions::for_seed(seed) })
     }
 
-    fn trace(&self, seed: u64, planted: Option<PlantedBug>) -> Vec<String> {
+    fn trace(&self, seed: u64, planted: Option<RecipeSimBug>) -> Vec<String> {
         runner::trace(self.0, &RecipeSimOptions { planted, ..RecipeSimOptions::for_seed(seed) })
     }
 
@@ -27,15 +27,15 @@ impl Simulation for RecipeSimulation {
         sum.committed += report.committed;
         sum.epochs += report.epochs;
         sum.expired += report.expired;
-        sum.cuts += report.cuts;
+        sum.lost_messages += report.lost_messages;
         sum.done += report.done;
     }
 
     fn format_report(&self, sum: &RecipeSimReport) -> String {
-        let RecipeSimReport { committed, epochs, expired, cuts, done, .. } = sum;
+        let RecipeSimReport { committed, epochs, expired, lost_messages, done, .. } = sum;
         format!(
             "{}: {done} operations, {committed} transactions, {epochs} epochs, {expired} sessions expired, \
-             {cuts} requests or replies lost",
+             {lost_messages} requests or replies lost",
             self.0
         )
     }

@@ -15,7 +15,7 @@ pub enum RequestFault {
 
 /// The fault schedule for all clients of a run.
 #[derive(Debug)]
-pub struct ClientFaults {
+pub struct ClientFaultSchedule {
     rng: fastrand::Rng,
     clients: usize,
     /// The clients that are partitioned from all members, each with the time at which its partition heals.
@@ -23,14 +23,21 @@ pub struct ClientFaults {
     next_ms: u64,
     is_stopped: bool,
     /// The number of requests and replies lost so far.
-    pub cuts: usize,
+    pub lost_messages: usize,
 }
 
-impl ClientFaults {
+impl ClientFaultSchedule {
     /// Creates the schedule for the given number of clients.
     pub fn new(seed: u64, clients: usize) -> Self {
         let rng = fastrand::Rng::with_seed(seed ^ 0x7_0B1E);
-        ClientFaults { rng, clients, partitioned: BTreeMap::new(), next_ms: 500, is_stopped: false, cuts: 0 }
+        ClientFaultSchedule {
+            rng,
+            clients,
+            partitioned: BTreeMap::new(),
+            next_ms: 500,
+            is_stopped: false,
+            lost_messages: 0,
+        }
     }
 
     /// Starts and heals the partitions that are due at `now_ms`. Some partitions outlast the session timeout.
@@ -68,7 +75,7 @@ impl ClientFaults {
             2..5 => RequestFault::ReplyLost,
             _ => RequestFault::Delivered,
         };
-        self.cuts += usize::from(fault != RequestFault::Delivered);
+        self.lost_messages += usize::from(fault != RequestFault::Delivered);
         fault
     }
 }

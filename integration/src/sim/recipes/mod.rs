@@ -5,9 +5,9 @@
 //! and replies, and are cut off, sometimes for longer than their session timeout. Afterwards every actor must complete
 //! its calls, and no znode, watch or session may leak.
 //!
-//! The seed determines the whole run. It reaches the recipes through [`menagerie_recipes::testing::SeededRng`] and the
-//! clients through their builder. The one exception is the order in which tokio wakes several tasks that wait for the
-//! same change of a client's state.
+//! The seed determines the whole run. It reaches the recipes through [`menagerie_recipes::testing::SeededRngGuard`] and
+//! the clients through their builder. The one exception is the order in which tokio wakes several tasks that wait for
+//! the same change of a client's state.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -26,5 +26,5 @@ pub mod runner;
 pub mod transport;
 
 pub use options::RecipeSimOptions;
-pub use planted::PlantedBug;
+pub use planted::RecipeSimBug;
 pub use runner::{RecipeSimReport, run};

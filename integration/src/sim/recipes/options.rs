@@ -1,6 +1,6 @@
 //! The parameters of a simulated recipe run.
 
-use super::planted::PlantedBug;
+use super::planted::RecipeSimBug;
 use crate::sim::service;
 
 /// The parameters of one run.
@@ -17,7 +17,7 @@ pub struct RecipeSimOptions {
     /// The length of the fault phase, in milliseconds of virtual time.
     pub faults_ms: u64,
     /// The bug to plant, if any.
-    pub planted: Option<PlantedBug>,
+    pub planted: Option<RecipeSimBug>,
     /// Whether to keep a trace of the most recent events.
     pub trace: bool,
 }
@@ -53,7 +53,7 @@ impl RecipeSimOptions {
             has_accurate_clocks,
             faults_ms: self.faults_ms,
             recovery_ms: SETTLE_TIMEOUT_MS,
-            planted_bug: self.planted.and_then(PlantedBug::server_bug),
+            planted_bug: self.planted.and_then(RecipeSimBug::server_bug),
             trace: self.trace,
             ..service::ServiceOptions::for_seed(self.seed)
         }

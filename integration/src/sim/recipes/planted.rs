@@ -5,16 +5,16 @@ use async_trait::async_trait;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 
-use crate::scenarios::actor::Actor;
-use crate::scenarios::check::{History, Violation, holders};
-use crate::scenarios::failure::{Failure, Outcome};
-use crate::scenarios::history::Event;
-use crate::scenarios::scenario::Scenario;
+use crate::scenarios::actor::RecipeActor;
+use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
+use crate::scenarios::failure::{ScenarioFailure, ScenarioResult};
+use crate::scenarios::history::HistoryEvent;
+use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::service;
 
 /// A deliberate bug that tests the simulation's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlantedBug {
+pub enum RecipeSimBug {
     /// The lock repeats its create after a lost reply, which orphans the first znode.
     NoGuid,
     /// The lock assumes ownership when its predecessor disappears, even if earlier contenders remain.
@@ -27,47 +27,47 @@ pub enum PlantedBug {
     NoBug,
 }
 
-impl PlantedBug {
+impl RecipeSimBug {
     /// All variants, with their command-line names.
-    pub const ALL: [(PlantedBug, &'static str); 5] = [
-        (PlantedBug::NoGuid, "no-guid"),
-        (PlantedBug::NotListedAgain, "not-listed-again"),
-        (PlantedBug::ReleaseForgotten, "release-forgotten"),
-        (PlantedBug::WatchLost, "watch-lost"),
-        (PlantedBug::NoBug, "innocent"),
+    pub const ALL: [(RecipeSimBug, &'static str); 5] = [
+        (RecipeSimBug::NoGuid, "no-guid"),
+        (RecipeSimBug::NotListedAgain, "not-listed-again"),
+        (RecipeSimBug::ReleaseForgotten, "release-forgotten"),
+        (RecipeSimBug::WatchLost, "watch-lost"),
+        (RecipeSimBug::NoBug, "innocent"),
     ];
 
     /// Returns the corresponding server bug, or `None` if this bug is in the lock.
     pub fn server_bug(self) -> Option<service::ServiceBug> {
-        (self == PlantedBug::WatchLost).then_some(service::ServiceBug::WatchLost)
+        (self == RecipeSimBug::WatchLost).then_some(service::ServiceBug::WatchLost)
     }
 }
 
 const DIRECTORY: &str = "/lock";
 
 /// Replaces the `lock` scenario with a hand-written lock that has the given bug.
-pub struct HandWrittenLock(pub PlantedBug);
+pub struct BuggyLockScenario(pub RecipeSimBug);
 
 #[async_trait]
-impl Scenario for HandWrittenLock {
+impl RecipeScenario for BuggyLockScenario {
     fn name(&self) -> &'static str {
         "lock"
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (client, journal, id) = (&actor.client, &actor.journal, actor.journal.id());
-        let (path, token) = self.acquire(client).await.map_err(|error| Failure::Aborted(error.to_string()))?;
-        journal.record("lock", Event::Held { id, token, share: 1, until: i64::MAX });
-        journal.record("lock", Event::Session { id, session: client.session_id() });
+        let (path, token) = self.acquire(client).await.map_err(|error| ScenarioFailure::Aborted(error.to_string()))?;
+        journal.record("lock", HistoryEvent::Held { id, token, share: 1, until: i64::MAX });
+        journal.record("lock", HistoryEvent::Session { id, session: client.session_id() });
         actor.idle(300).await;
-        journal.record("lock", Event::Ended { id, at: journal.now() });
+        journal.record("lock", HistoryEvent::Ended { id, at: journal.now() });
         let release = async {
             if client.exists(&path).await?.is_some() {
                 client.delete(&path, -1).await?;
             }
             Ok::<(), Error>(())
         };
-        if self.0 == PlantedBug::ReleaseForgotten {
+        if self.0 == RecipeSimBug::ReleaseForgotten {
             let _ = actor.maybe_cancel(20, release).await;
         } else {
             self.clean_up(client).await;
@@ -75,7 +75,7 @@ impl Scenario for HandWrittenLock {
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check(history, 1, |subject| subject == "lock")
     }
 
@@ -84,7 +84,7 @@ impl Scenario for HandWrittenLock {
     }
 }
 
-impl HandWrittenLock {
+impl BuggyLockScenario {
     async fn acquire(&self, client: &Client) -> Result<(String, i64), Error> {
         let acquired = self.wait(client).await;
         if acquired.is_err() {
@@ -98,7 +98,7 @@ impl HandWrittenLock {
         let own = loop {
             match client.create(&format!("{DIRECTORY}/n-"), "", CreateMode::EphemeralSequential).await {
                 Ok(created) => break created,
-                Err(error) if error.is_retryable() && self.0 == PlantedBug::NoGuid => {}
+                Err(error) if error.is_retryable() && self.0 == RecipeSimBug::NoGuid => {}
                 Err(error) => return Err(error),
             }
         };
@@ -108,7 +108,7 @@ impl HandWrittenLock {
             let mut names = client.get_children(DIRECTORY).await?;
             names.retain(|name| format!("{DIRECTORY}/{name}") < own.path);
             let Some(predecessor) = names.iter().max() else { return Ok((own.path, token)) };
-            if has_waited && self.0 == PlantedBug::NotListedAgain {
+            if has_waited && self.0 == RecipeSimBug::NotListedAgain {
                 return Ok((own.path, token));
             }
             match client.get_data_and_watch(&format!("{DIRECTORY}/{predecessor}")).await {
@@ -125,18 +125,18 @@ impl HandWrittenLock {
         while !client.state().is_final() {
             let Ok(()) = client.sync(DIRECTORY).await else { continue };
             let Ok(names) = client.get_children(DIRECTORY).await else { continue };
-            let mut left = false;
+            let mut must_retry = false;
             for name in names {
                 let path = format!("{DIRECTORY}/{name}");
                 match client.exists(&path).await {
                     Ok(Some(stat)) if stat.ephemeral_owner == client.session_id() => {
-                        left |= client.delete(&path, -1).await.is_err_and(|error| !error.is_no_node());
+                        must_retry |= client.delete(&path, -1).await.is_err_and(|error| !error.is_no_node());
                     }
                     Ok(_) => {}
-                    Err(_) => left = true,
+                    Err(_) => must_retry = true,
                 }
             }
-            if !left {
+            if !must_retry {
                 return;
             }
         }

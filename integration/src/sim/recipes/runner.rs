@@ -10,22 +10,22 @@ use bytes::{BufMut, Bytes};
 use menagerie_core::client::Client;
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::frame;
-use menagerie_recipes::testing::SeededRng;
+use menagerie_recipes::testing::SeededRngGuard;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::faults::{ClientFaults, RequestFault};
+use super::faults::{ClientFaultSchedule, RequestFault};
 use super::options::RecipeSimOptions;
-use super::planted::HandWrittenLock;
-use super::transport::{MemoryNetwork, Pipe};
-use crate::scenarios::actor::{Actor, FAULTS_OVER, POLL_INTERVAL};
-use crate::scenarios::check::History;
-use crate::scenarios::check::commits::Commits;
-use crate::scenarios::failure::{Outcome, require, tolerate};
-use crate::scenarios::history::{HistoryLine, Journal, SESSION_ENDED};
+use super::planted::BuggyLockScenario;
+use super::transport::{MemoryNetwork, MemoryPipe};
+use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeActor};
+use crate::scenarios::check::RecipeHistory;
+use crate::scenarios::check::commits::CommittedState;
+use crate::scenarios::failure::{ScenarioResult, require, tolerate};
+use crate::scenarios::history::{HistoryLine, HistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
-use crate::scenarios::scenario::Scenario;
-use crate::sim::Violation;
+use crate::scenarios::scenario::RecipeScenario;
+use crate::sim::SimViolation;
 use crate::sim::service::oracle::violated;
 use crate::sim::service::{ConnectionMessage, ServiceWorld};
 
@@ -35,7 +35,7 @@ const CLEANUP_TIMEOUT_MS: u64 = 15_000;
 /// The name under which violations of a scenario's invariants are reported.
 const RECIPE_INVARIANT: &str = "a recipe's invariants";
 
-/// The statistics of a run.
+/// The statistics of one run of the recipe simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecipeSimReport {
     /// How many transactions were committed.
@@ -44,31 +44,31 @@ pub struct RecipeSimReport {
     pub epochs: usize,
     /// How many sessions expired.
     pub expired: usize,
-    /// How many requests were cut, and how many replies were lost.
-    pub cuts: usize,
+    /// The total number of requests and replies that fault injection dropped.
+    pub lost_messages: usize,
     /// How many operations succeeded.
     pub done: usize,
     /// A hash of all frames between clients and members, with their times.
-    pub trace: u64,
+    pub trace_hash: u64,
 }
 
-/// A run in progress.
-struct RecipeRun {
+/// One run of the recipe simulation, with its virtual clock, in-memory network and history.
+struct RecipeSimRun {
     start: Instant,
     network: MemoryNetwork,
-    journal: Journal,
-    state: RefCell<RunState>,
+    journal: HistoryRecorder,
+    state: RefCell<RecipeSimState>,
 }
 
 /// The mutable state of a run.
-struct RunState {
+struct RecipeSimState {
     world: ServiceWorld,
-    faults: ClientFaults,
+    faults: ClientFaultSchedule,
     /// The id of the client stream of each connection.
     conns: BTreeMap<ConnId, u64>,
     /// Messages for clients that are cut off, delivered when they are reachable again.
     delayed: Vec<(ConnId, ConnectionMessage)>,
-    trace: DefaultHasher,
+    trace_hasher: DefaultHasher,
     faults_are_over: bool,
     /// The sessions that were alive after the previous step.
     sessions: BTreeSet<i64>,
@@ -80,7 +80,7 @@ struct RunState {
 ///
 /// # Errors
 /// An invariant was violated.
-pub fn run(name: &str, options: &RecipeSimOptions) -> Result<RecipeSimReport, Violation> {
+pub fn run(name: &str, options: &RecipeSimOptions) -> Result<RecipeSimReport, SimViolation> {
     play(name, options).0
 }
 
@@ -89,20 +89,20 @@ pub fn trace(name: &str, options: &RecipeSimOptions) -> Vec<String> {
     play(name, &RecipeSimOptions { trace: true, ..options.clone() }).1
 }
 
-fn play(name: &str, options: &RecipeSimOptions) -> (Result<RecipeSimReport, Violation>, Vec<String>) {
-    let scenario: Option<Box<dyn Scenario>> = match options.planted {
-        Some(bug) if name == "lock" && bug.server_bug().is_none() => Some(Box::new(HandWrittenLock(bug))),
+fn play(name: &str, options: &RecipeSimOptions) -> (Result<RecipeSimReport, SimViolation>, Vec<String>) {
+    let scenario: Option<Box<dyn RecipeScenario>> = match options.planted {
+        Some(bug) if name == "lock" && bug.server_bug().is_none() => Some(Box::new(BuggyLockScenario(bug))),
         _ => recipes::all(Some(options.seed)).into_iter().find(|scenario| scenario.name() == name),
     };
     let Some(scenario) = scenario else { return (violated(0, "a known recipe", name.to_owned()), Vec::new()) };
-    let seeded_rng = SeededRng::seeded(options.seed);
+    let seeded_rng = SeededRngGuard::seeded(options.seed);
     let built = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = match built {
         Ok(runtime) => runtime,
         Err(error) => return (violated(0, "a runtime", error.to_string()), Vec::new()),
     };
     let played = runtime.block_on(async {
-        let play = RecipeRun::new(options, scenario.needs_accurate_clocks());
+        let play = RecipeSimRun::new(options, scenario.needs_accurate_clocks());
         let ended = tokio::select! {
             biased;
             violated = play.drive_network() => violated.map(|()| RecipeSimReport::default()),
@@ -115,18 +115,26 @@ fn play(name: &str, options: &RecipeSimOptions) -> (Result<RecipeSimReport, Viol
     played
 }
 
-impl RecipeRun {
+impl RecipeSimRun {
     fn new(options: &RecipeSimOptions, has_accurate_clocks: bool) -> Self {
         let mut world = ServiceWorld::new(options.service(has_accurate_clocks));
         world.schedule_initial_events();
-        let faults = ClientFaults::new(options.seed, options.actors);
-        let (conns, delayed, trace, sessions) = Default::default();
-        let state =
-            RunState { world, faults, conns, delayed, trace, faults_are_over: false, sessions, traced_lines: 0 };
-        RecipeRun {
+        let faults = ClientFaultSchedule::new(options.seed, options.actors);
+        let (conns, delayed, trace_hasher, sessions) = Default::default();
+        let state = RecipeSimState {
+            world,
+            faults,
+            conns,
+            delayed,
+            trace_hasher,
+            faults_are_over: false,
+            sessions,
+            traced_lines: 0,
+        };
+        RecipeSimRun {
             start: Instant::now(),
             network: MemoryNetwork::default(),
-            journal: Journal::simulated(),
+            journal: HistoryRecorder::simulated(),
             state: RefCell::new(state),
         }
     }
@@ -140,7 +148,7 @@ impl RecipeRun {
     }
 
     /// Advances the ensemble and delivers messages. Only returns if an invariant is violated.
-    async fn drive_network(&self) -> Result<(), Violation> {
+    async fn drive_network(&self) -> Result<(), SimViolation> {
         loop {
             let next_ms = self.step(self.now_ms())?;
             tokio::select! {
@@ -152,7 +160,7 @@ impl RecipeRun {
     }
 
     /// Processes all events up to `now_ms`, and returns the time of the next scheduled one.
-    fn step(&self, now_ms: u64) -> Result<u64, Violation> {
+    fn step(&self, now_ms: u64) -> Result<u64, SimViolation> {
         let state = &mut *self.state.borrow_mut();
         let faults_ms = state.world.options.faults_ms;
         if now_ms >= faults_ms && !state.faults_are_over {
@@ -193,9 +201,9 @@ impl RecipeRun {
     /// Runs the actors to the end and checks the result.
     async fn run_actors(
         &self,
-        scenario: Arc<dyn Scenario>,
+        scenario: Arc<dyn RecipeScenario>,
         options: &RecipeSimOptions,
-    ) -> Result<RecipeSimReport, Violation> {
+    ) -> Result<RecipeSimReport, SimViolation> {
         let mut tasks = JoinSet::new();
         for number in 0..options.actors {
             tasks.spawn(run_actor(Arc::clone(&scenario), self.actor(number, options)?));
@@ -209,12 +217,12 @@ impl RecipeRun {
         }
         // This drops the stashed handles. The sessions stay open, so that their end cannot hide a leak.
         let clients: Vec<Client> = actors.into_iter().map(|actor| actor.client).collect();
-        let history = History { lines: self.journal.simulated_lines(0) };
+        let history = RecipeHistory { lines: self.journal.simulated_lines(0) };
         let done = self.or_violation(require(scenario.check(&history)))?;
         let may_remain = [scenario.required_paths(options.actors), scenario.lasting_paths()].concat();
         self.eventually(RECIPE_INVARIANT, || {
             let world = self.world();
-            let commits = Commits { log: world.oracle.records(), tree: world.oracle.tree() };
+            let commits = CommittedState { log: world.oracle.records(), tree: world.oracle.tree() };
             let checked = commits.check_no_leftovers(&may_remain);
             checked.and_then(|()| scenario.check_commits(&history, &commits)).map_err(|failure| failure.to_string())
         })
@@ -235,16 +243,16 @@ impl RecipeRun {
         .await?;
         let state = self.state.borrow();
         let report = state.world.report()?;
-        let (cuts, trace) = (state.faults.cuts, state.trace.finish());
+        let (lost_messages, trace_hash) = (state.faults.lost_messages, state.trace_hasher.finish());
         let (committed, epochs, expired) = (report.committed, report.epochs, report.expired);
-        Ok(RecipeSimReport { committed, epochs, expired, cuts, done, trace })
+        Ok(RecipeSimReport { committed, epochs, expired, lost_messages, done, trace_hash })
     }
 
-    fn or_violation<T>(&self, outcome: Outcome<T>) -> Result<T, Violation> {
+    fn or_violation<T>(&self, outcome: ScenarioResult<T>) -> Result<T, SimViolation> {
         outcome.or_else(|failure| violated(self.now_ms(), RECIPE_INVARIANT, failure.to_string()))
     }
 
-    fn actor(&self, number: usize, options: &RecipeSimOptions) -> Result<Actor, Violation> {
+    fn actor(&self, number: usize, options: &RecipeSimOptions) -> Result<RecipeActor, SimViolation> {
         let mut rng = fastrand::Rng::with_seed(options.seed ^ ((number as u64 + 1) << 32));
         let hosts: Vec<String> = (1..=options.voters + options.observers).map(|id| format!("member:{id}")).collect();
         let timeout = Duration::from_millis([1_000, 2_000, 3_000][rng.usize(..3)]);
@@ -252,15 +260,15 @@ impl RecipeRun {
         let builder = builder.connector(self.network.connector(number));
         let client = builder.clone().connect_lazily();
         let client = client.or_else(|error| violated(0, "a client starts", error.to_string()))?;
-        Ok(Actor::new(number, options.actors, client, self.journal.for_client(format!("actor-{number}")), rng))
+        Ok(RecipeActor::new(number, options.actors, client, self.journal.for_client(format!("actor-{number}")), rng))
     }
 
-    /// Repeats a check until it passes or [`CLEANUP_TIMEOUT_MS`] has elapsed.
+    /// Repeats a check until it passes. Reports a violation of `invariant` once [`CLEANUP_TIMEOUT_MS`] has elapsed.
     async fn eventually(
         &self,
         invariant: &'static str,
         check: impl Fn() -> Result<(), String>,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         let end_ms = self.now_ms() + CLEANUP_TIMEOUT_MS;
         loop {
             match check() {
@@ -280,7 +288,7 @@ impl RecipeRun {
 }
 
 /// Runs an actor through the fault phase and the settle phase.
-async fn run_actor(scenario: Arc<dyn Scenario>, mut actor: Actor) -> Outcome<Actor> {
+async fn run_actor(scenario: Arc<dyn RecipeScenario>, mut actor: RecipeActor) -> ScenarioResult<RecipeActor> {
     let required = scenario.required_paths(actor.actors);
     while tolerate(actor.create_all(&required).await)?.is_none() {
         prepare_step(&mut actor).await;
@@ -296,15 +304,15 @@ async fn run_actor(scenario: Arc<dyn Scenario>, mut actor: Actor) -> Outcome<Act
     Ok(actor)
 }
 
-async fn finish(scenario: &dyn Scenario, actor: &mut Actor) -> Outcome {
+async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeActor) -> ScenarioResult {
     while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish(actor).await)?.is_none() {
         prepare_step(actor).await;
     }
     Ok(())
 }
 
-/// Pauses, and opens a new session if the last one has ended.
-async fn prepare_step(actor: &mut Actor) {
+/// Sleeps for a random time, and opens a new session if the actor's last one has ended.
+async fn prepare_step(actor: &mut RecipeActor) {
     actor.idle(100).await;
     while actor.client.state().is_final() {
         match actor.client.reopen().await {
@@ -314,7 +322,7 @@ async fn prepare_step(actor: &mut Actor) {
     }
 }
 
-impl RunState {
+impl RecipeSimState {
     /// Delivers new connections, frames and closes to the members, except from clients that are cut off.
     fn deliver_to_members(&mut self, network: &MemoryNetwork) {
         let mut pipes = network.pipes();
@@ -339,7 +347,7 @@ impl RunState {
         pipes.all.retain(|_, pipe| !pipe.dropped || self.faults.is_partitioned(pipe.client));
     }
 
-    fn forward_requests(&mut self, conn: ConnId, pipe: &mut Pipe) {
+    fn forward_requests(&mut self, conn: ConnId, pipe: &mut MemoryPipe) {
         while let Ok(Some(frame)) = frame::take(&mut pipe.to_member, usize::MAX) {
             if pipe.closed {
                 continue;
@@ -388,7 +396,7 @@ impl RunState {
         }
     }
 
-    fn hash(&mut self, conn: ConnId, up: bool, frame: &Bytes) {
-        (self.world.now_ms, conn, up, frame).hash(&mut self.trace);
+    fn hash(&mut self, conn: ConnId, is_to_member: bool, frame: &Bytes) {
+        (self.world.now_ms, conn, is_to_member, frame).hash(&mut self.trace_hasher);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
-use menagerie_core::client::{Connect, Connecting, Duplex};
+use menagerie_core::client::{Connect, ConnectFuture, Duplex};
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::HostPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -18,21 +18,21 @@ use crate::sim::network::MemberIndex;
 /// All streams of a run, and a notification of client activity on any of them.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
-    pipes: Arc<Mutex<Pipes>>,
+    pipes: Arc<Mutex<PipeTable>>,
     activity: Arc<Notify>,
 }
 
-/// The table of streams.
+/// All in-memory streams between clients and members.
 #[derive(Debug, Default)]
-pub struct Pipes {
+pub struct PipeTable {
     /// The streams that the simulation has not yet removed, by id.
-    pub all: BTreeMap<u64, Pipe>,
+    pub all: BTreeMap<u64, MemoryPipe>,
     opened: u64,
 }
 
 /// An in-memory stream between a client and a member.
 #[derive(Debug, Default)]
-pub struct Pipe {
+pub struct MemoryPipe {
     /// The number of the client.
     pub client: usize,
     /// The member that the client connected to.
@@ -52,7 +52,7 @@ pub struct Pipe {
     waker: Option<Waker>,
 }
 
-impl Pipe {
+impl MemoryPipe {
     /// Wakes the client task that is waiting on this stream.
     pub fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
@@ -69,7 +69,7 @@ impl Pipe {
 
 impl MemoryNetwork {
     /// Locks and returns the table of streams.
-    pub fn pipes(&self) -> MutexGuard<'_, Pipes> {
+    pub fn pipes(&self) -> MutexGuard<'_, PipeTable> {
         self.pipes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -92,18 +92,18 @@ struct MemoryConnector {
 
 impl Connect for MemoryConnector {
     /// Connects to the member whose number, starting at 1, is the port.
-    fn connect(&self, host: HostPort) -> Connecting {
+    fn connect(&self, host: HostPort) -> ConnectFuture {
         let (network, client, member) = (self.network.clone(), self.client, MemberIndex::from(host.port) - 1);
         Box::pin(async move {
             let id = {
                 let mut pipes = network.pipes();
                 pipes.opened += 1;
                 let id = pipes.opened;
-                pipes.all.insert(id, Pipe { client, member, ..Pipe::default() });
+                pipes.all.insert(id, MemoryPipe { client, member, ..MemoryPipe::default() });
                 id
             };
             network.activity.notify_one();
-            let end = ClientStream { network, id };
+            let end = PipeClientEnd { network, id };
             std::future::poll_fn(|cx| {
                 end.poll_pipe(cx, |pipe| if pipe.conn.is_some() { Poll::Ready(()) } else { Poll::Pending })
             })
@@ -114,14 +114,14 @@ impl Connect for MemoryConnector {
 }
 
 /// The client's end of a stream.
-struct ClientStream {
+struct PipeClientEnd {
     network: MemoryNetwork,
     id: u64,
 }
 
-impl ClientStream {
+impl PipeClientEnd {
     /// Calls `poll` on the stream, and registers the task's waker if the result is pending.
-    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut Pipe) -> Poll<T>) -> Poll<T> {
+    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut MemoryPipe) -> Poll<T>) -> Poll<T> {
         let mut pipes = self.network.pipes();
         let Some(pipe) = pipes.all.get_mut(&self.id) else { return Poll::Pending };
         let result = poll(pipe);
@@ -132,7 +132,7 @@ impl ClientStream {
     }
 }
 
-impl AsyncRead for ClientStream {
+impl AsyncRead for PipeClientEnd {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.poll_pipe(cx, |pipe| {
             if pipe.to_client.is_empty() && !pipe.closed {
@@ -145,7 +145,7 @@ impl AsyncRead for ClientStream {
     }
 }
 
-impl AsyncWrite for ClientStream {
+impl AsyncWrite for PipeClientEnd {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let wrote = self.poll_pipe(cx, |pipe| {
             if pipe.closed {
@@ -167,7 +167,7 @@ impl AsyncWrite for ClientStream {
     }
 }
 
-impl Drop for ClientStream {
+impl Drop for PipeClientEnd {
     fn drop(&mut self) {
         if let Some(pipe) = self.network.pipes().all.get_mut(&self.id) {
             pipe.dropped = true;

@@ -5,19 +5,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use menagerie_core::replica::{ConnId, Input};
+use menagerie_core::replica::{ConnId, ReplicaInput};
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
-use menagerie_core::zab::Role;
+use menagerie_core::zab::ZabRole;
 
 use super::host::SimConnection;
 use super::oracle::violated;
-use super::{ConnectionMessage, QUIET_MS, ServiceEvent, ServiceWorld, Violation};
-use crate::check::model_client::Received;
+use super::{ConnectionMessage, QUIET_MS, ServiceEvent, ServiceWorld, SimViolation};
+use crate::check::model_client::ReceivedFrame;
 use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
 use crate::sim::network::MemberIndex;
-use crate::sim::world::Event;
+use crate::sim::world::SimEvent;
 
 /// Time that a client waits for the connect response, in milliseconds.
 const CONNECT_TIMEOUT_MS: u64 = 800;
@@ -26,7 +26,7 @@ const UNKNOWN_REQUEST: RequestHeader = RequestHeader { xid: i32::MAX, op: 9_999 
 
 /// The network state of a connection between a client and a member.
 #[derive(Debug, Default)]
-struct ClientLink {
+struct SimClientLink {
     /// The index of the simulated client, or `None` for an external client.
     client: Option<usize>,
     member: MemberIndex,
@@ -63,10 +63,10 @@ struct SimClient {
 
 impl SimClient {
     /// Checks the reply to a regular request against the ordering rules that the history checker does not cover.
-    fn check_reply_order(&mut self, now_ms: u64, action: &ClientRequest, zxid: Zxid) -> Result<(), Violation> {
+    fn check_reply_order(&mut self, now_ms: u64, request: &ClientRequest, zxid: Zxid) -> Result<(), SimViolation> {
         let previous = std::mem::replace(&mut self.last_reply_zxid, zxid);
-        if action.is_write() && zxid <= previous {
-            let detail = format!("{action:?} was committed as {zxid}, but an earlier request already saw {previous}");
+        if request.is_write() && zxid <= previous {
+            let detail = format!("{request:?} was committed as {zxid}, but an earlier request already saw {previous}");
             return violated(now_ms, "a read sees no later write", detail);
         }
         match &mut self.ahead_of_unknown {
@@ -74,7 +74,7 @@ impl SimClient {
                 return violated(
                     now_ms,
                     "replies are in request order",
-                    format!("{action:?} was served after an unknown opcode"),
+                    format!("{request:?} was served after an unknown opcode"),
                 );
             }
             Some(ahead) => *ahead -= 1,
@@ -84,7 +84,7 @@ impl SimClient {
     }
 
     /// Checks that the reply to [`UNKNOWN_REQUEST`] is `UNIMPLEMENTED` and follows all earlier replies.
-    fn check_unknown_reply(&self, now_ms: u64, err: i32) -> Result<(), Violation> {
+    fn check_unknown_reply(&self, now_ms: u64, err: i32) -> Result<(), SimViolation> {
         let ahead = self.ahead_of_unknown;
         if ahead == Some(0) && err == ErrorCode::Unimplemented.code() {
             return Ok(());
@@ -96,9 +96,9 @@ impl SimClient {
 
 /// All simulated clients, including crashed ones, and all client connections.
 #[derive(Debug, Default)]
-pub struct Clients {
+pub struct SimClients {
     all: Vec<SimClient>,
-    links: BTreeMap<ConnId, ClientLink>,
+    links: BTreeMap<ConnId, SimClientLink>,
     next_conn: ConnId,
     /// Messages that have arrived for external clients.
     external_inbox: Vec<(ConnId, ConnectionMessage)>,
@@ -106,7 +106,7 @@ pub struct Clients {
     write_counter: u64,
 }
 
-impl Clients {
+impl SimClients {
     /// Returns each client's log of requests, replies and watch events.
     pub fn logs(&self) -> Vec<ClientLog> {
         self.all.iter().map(|client| client.protocol.log().clone()).collect()
@@ -115,7 +115,7 @@ impl Clients {
     /// Registers a new connection to `member`, and returns its id.
     fn add_link(&mut self, client: Option<usize>, member: MemberIndex) -> ConnId {
         self.next_conn += 1;
-        self.links.insert(self.next_conn, ClientLink { client, member, ..ClientLink::default() });
+        self.links.insert(self.next_conn, SimClientLink { client, member, ..SimClientLink::default() });
         self.next_conn
     }
 }
@@ -153,17 +153,18 @@ impl ServiceWorld {
             ahead_of_unknown: None,
         });
         let delay = self.rng.u64(..within_ms);
-        self.schedule(delay, Event::Model(ServiceEvent::ClientTimer(index)));
+        self.schedule(delay, SimEvent::Model(ServiceEvent::ClientTimer(index)));
     }
 
-    /// Runs one step of a client, which connects, times out, pings or sends a request. Also schedules the next step.
+    /// Runs one step of a client, which connects, times out, pings, sends a request or crashes. Also schedules the next
+    /// step.
     pub(super) fn step_client(&mut self, index: usize) {
         let now_ms = self.now_ms;
         let pause = if self.faults_have_ended() { self.rng.u64(30..120) } else { self.rng.u64(5..60) };
         if self.model.clients.all[index].has_crashed {
             return;
         }
-        self.schedule(pause, Event::Model(ServiceEvent::ClientTimer(index)));
+        self.schedule(pause, SimEvent::Model(ServiceEvent::ClientTimer(index)));
         let client = &self.model.clients.all[index];
         if client.conn.is_none() {
             self.connect_client(index);
@@ -220,15 +221,15 @@ impl ServiceWorld {
                 self.send_frame(index, UNKNOWN_REQUEST.to_bytes());
             }
             _ => {
-                let action = self.draw_request();
-                self.send_request(index, action);
+                let request = self.draw_request();
+                self.send_request(index, request);
             }
         }
     }
 
-    fn send_request(&mut self, index: usize, action: ClientRequest) {
+    fn send_request(&mut self, index: usize, request: ClientRequest) {
         let now_ms = self.now_ms;
-        let frame = self.model.clients.all[index].protocol.encode_request(now_ms, action);
+        let frame = self.model.clients.all[index].protocol.encode_request(now_ms, request);
         self.send_frame(index, frame);
     }
 
@@ -267,7 +268,7 @@ impl ServiceWorld {
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
         link.to_member_ms = link.to_member_ms.max(self.now_ms + delay);
         let (delay, member) = (link.to_member_ms - self.now_ms, link.member);
-        self.schedule(delay, Event::Model(ServiceEvent::ToMember(member, conn, message)));
+        self.schedule(delay, SimEvent::Model(ServiceEvent::ToMember(member, conn, message)));
     }
 
     /// Sends a message from a member to a client.
@@ -276,7 +277,7 @@ impl ServiceWorld {
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
         link.to_client_ms = link.to_client_ms.max(self.now_ms + delay);
         let delay = link.to_client_ms - self.now_ms;
-        self.schedule(delay, Event::Model(ServiceEvent::ToClient(conn, message)));
+        self.schedule(delay, SimEvent::Model(ServiceEvent::ToClient(conn, message)));
     }
 
     /// Closes all client connections of a member.
@@ -292,7 +293,7 @@ impl ServiceWorld {
         at: MemberIndex,
         conn: ConnId,
         message: ConnectionMessage,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         let now = self.members[at].time(self.now_ms);
         let incarnation = self.members[at].incarnation;
         let link = self.model.clients.links.get_mut(&conn);
@@ -302,34 +303,39 @@ impl ServiceWorld {
         };
         let ConnectionMessage::Frame(frame) = message else {
             running.connections.remove(&conn);
-            return self.input(at, Input::Disconnected { conn });
+            return self.input(at, ReplicaInput::Disconnected { conn });
         };
         if let Some(link) = link.filter(|link| !link.has_connect_request) {
             link.has_connect_request = true;
             running.connections.insert(conn, SimConnection::new(conn, self.options.planted_bug));
             let Ok(request) = ConnectRequest::from_bytes(&frame) else { return Ok(()) };
             link.requested_session = request.session_id;
-            return self.input(at, Input::Connect { conn, request });
+            return self.input(at, ReplicaInput::Connect { conn, request });
         }
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
         running.touched.insert(connection.session(), now.monotonic_ms);
         connection.push_frame(frame);
         if !std::mem::replace(&mut connection.is_scheduled, true) {
             let delay = self.rng.u64(..2);
-            self.schedule(delay, Event::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
+            self.schedule(delay, SimEvent::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
         }
         Ok(())
     }
 
     /// Runs the request pipeline of a connection, and checks and sends its output.
-    pub(super) fn run_connection(&mut self, at: MemberIndex, incarnation: u64, conn: ConnId) -> Result<(), Violation> {
+    pub(super) fn run_connection(
+        &mut self,
+        at: MemberIndex,
+        incarnation: u64,
+        conn: ConnId,
+    ) -> Result<(), SimViolation> {
         let member = &mut self.members[at];
         let Some(running) = member.running.as_mut().filter(|_| incarnation == member.incarnation) else {
             return Ok(());
         };
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
         connection.is_scheduled = false;
-        if running.role == Role::Looking && connection.session() != 0 && !connection.is_session_ended() {
+        if running.role == ZabRole::Looking && connection.session() != 0 && !connection.is_session_ended() {
             let detail = format!("member {at} has no leader, and connection {conn} is still open");
             return violated(self.now_ms, "no service without a leader", detail);
         }
@@ -345,7 +351,7 @@ impl ServiceWorld {
             }
             self.send_to_client(conn, ConnectionMessage::Frame(frame));
         }
-        self.inputs(at, output.requests.into_iter().map(Input::Request))?;
+        self.inputs(at, output.requests.into_iter().map(ReplicaInput::Request))?;
         if output.close {
             self.close_connection(at, conn, false);
         }
@@ -358,7 +364,7 @@ impl ServiceWorld {
         at: MemberIndex,
         conn: ConnId,
         response: &ConnectResponse,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         let resumed = self.model.clients.links.get(&conn).is_some_and(|link| link.requested_session != 0);
         let is_accepted = response.timeout_ms > 0;
         self.operator_connected(conn, response);
@@ -374,7 +380,7 @@ impl ServiceWorld {
         }
     }
 
-    pub(super) fn on_member_message(&mut self, conn: ConnId, message: ConnectionMessage) -> Result<(), Violation> {
+    pub(super) fn on_member_message(&mut self, conn: ConnId, message: ConnectionMessage) -> Result<(), SimViolation> {
         let now_ms = self.now_ms;
         let Some(link) = self.model.clients.links.get(&conn) else { return Ok(()) };
         let Some(index) = link.client else {
@@ -397,34 +403,35 @@ impl ServiceWorld {
         }
         let received = client.protocol.on_frame(now_ms, &frame);
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
-        if let (Received::Response(action, _), Some(header)) = (&received, header) {
-            client.check_reply_order(now_ms, action, header.zxid)?;
+        if let (ReceivedFrame::Response(request, _), Some(header)) = (&received, header) {
+            client.check_reply_order(now_ms, request, header.zxid)?;
         }
         match received {
-            Received::Connected => {
+            ReceivedFrame::Connected => {
                 client.since_ms = now_ms;
                 if let Some(watches) = client.protocol.restore_watches() {
                     self.send_request(index, watches);
                 }
             }
-            Received::SessionExpired => client.conn = None,
-            Received::Response(ClientRequest::Close, ClientResponse::Done) => {
+            ReceivedFrame::SessionExpired => client.conn = None,
+            ReceivedFrame::Response(ClientRequest::Close, ClientResponse::Done) => {
                 client.conn = None;
                 client.protocol.on_disconnect(now_ms);
                 client.protocol.reset_session();
             }
-            Received::Response(action, answer) => {
-                client.wrote_after_faults |=
-                    now_ms > self.options.faults_ms && action.is_write() && !matches!(answer, ClientResponse::Error(_));
+            ReceivedFrame::Response(request, response) => {
+                client.wrote_after_faults |= now_ms > self.options.faults_ms
+                    && request.is_write()
+                    && !matches!(response, ClientResponse::Error(_));
             }
-            Received::Other => {}
+            ReceivedFrame::Other => {}
         }
         Ok(())
     }
 
     /// Checks a session expiry. Once the faults have been over for a while, a connected client's session must not
     /// expire.
-    pub(super) fn check_expiry(&mut self, session: i64) -> Result<(), Violation> {
+    pub(super) fn check_expiry(&mut self, session: i64) -> Result<(), SimViolation> {
         let now_ms = self.now_ms;
         let settled = now_ms > self.options.faults_ms + 4_000;
         let alive = |client: &&SimClient| {
@@ -444,7 +451,7 @@ impl ServiceWorld {
     }
 
     /// Checks that every live client is served, and that every session without a live client has expired.
-    pub(super) fn check_clients_recovered(&self) -> Result<(), Violation> {
+    pub(super) fn check_clients_recovered(&self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
         let live_clients = || self.model.clients.all.iter().filter(|client| !client.has_crashed);
         if let Some(client) =

@@ -1,42 +1,42 @@
 //! Connects each member's replica to the shared event loop, as the server's runtime does in production.
 
-use menagerie_core::replica::pipeline::Message;
-use menagerie_core::replica::{ConnId, Input, Output};
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::wire::quorum::Packet;
-use menagerie_core::wire::txn::Txn as Change;
-use menagerie_core::zab::{self, DiskWrite, LinkId, Role, WriteSeq};
+use menagerie_core::replica::pipeline::ReplicaMessage;
+use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaOutput};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::wire::quorum::ZabPacket;
+use menagerie_core::wire::txn::Txn;
+use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::options::ServiceBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
-use super::{ConnectionMessage, ServiceEvent, ServiceModel, ServiceReport, ServiceWorld, Violation};
-use crate::sim::disk::Txn;
-use crate::sim::nemesis::{self, Fault};
+use super::{ConnectionMessage, ServiceEvent, ServiceModel, ServiceReport, ServiceWorld, SimViolation};
+use crate::sim::disk::EncodedTxn;
+use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::MemberIndex;
-use crate::sim::world::{Driver, Event, LinkMessage};
+use crate::sim::world::{LinkMessage, SimDriver, SimEvent};
 
-impl Driver<ServiceModel> for ServiceWorld {
+impl SimDriver<ServiceModel> for ServiceWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
-        self.schedule(500, Event::Model(ServiceEvent::OperatorStep));
+        self.schedule(500, SimEvent::Model(ServiceEvent::OperatorStep));
     }
 
-    fn draw_fault(&mut self) -> (u64, Fault) {
+    fn draw_fault(&mut self) -> (u64, SimFault) {
         nemesis::draw_service_fault(&mut self.rng, self.members.len())
     }
 
-    fn inject_model_fault(&mut self, fault: Fault) {
+    fn inject_model_fault(&mut self, fault: SimFault) {
         match fault {
-            Fault::BreakClients(at) => self.break_clients(at),
-            Fault::SetClockOffset(at, offset_ms) if !self.options.has_accurate_clocks => {
+            SimFault::BreakClients(at) => self.break_clients(at),
+            SimFault::SetClockOffset(at, offset_ms) if !self.options.has_accurate_clocks => {
                 self.members[at].machine.wall_offset_ms = offset_ms;
             }
             _ => {}
         }
     }
 
-    fn handle(&mut self, event: ServiceEvent) -> Result<(), Violation> {
+    fn handle(&mut self, event: ServiceEvent) -> Result<(), SimViolation> {
         match event {
             ServiceEvent::StateRebuilt(at, incarnation, through) => {
                 self.install_rebuilt_states(at, incarnation, through)
@@ -61,11 +61,11 @@ impl Driver<ServiceModel> for ServiceWorld {
         self.members[at].crash(kept);
     }
 
-    fn zab_input(&mut self, at: MemberIndex, input: zab::Input) -> Result<(), Violation> {
-        self.input(at, Input::Zab(input))
+    fn zab_input(&mut self, at: MemberIndex, input: zab::ZabInput) -> Result<(), SimViolation> {
+        self.input(at, ReplicaInput::Zab(input))
     }
 
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         while let Some(output) = self.members[at].running.as_mut().and_then(|it| it.replica.poll_output()) {
             self.dispatch_messages(at);
             self.output(at, output)?;
@@ -78,23 +78,23 @@ impl Driver<ServiceModel> for ServiceWorld {
         Ok(())
     }
 
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         if self.timer_due_ms(at).is_some_and(|due_ms| due_ms <= self.now_ms) {
             self.report_active_sessions(at)?;
-            return self.input(at, Input::Tick);
+            return self.input(at, ReplicaInput::Tick);
         }
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation> {
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
         let may_fail = !self.faults_have_ended();
         self.members[at]
             .sync(through, may_fail)
             .or_else(|error| violated(self.now_ms, "storage is consistent", format!("member {at}: {error}")))
     }
 
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation> {
-        self.input(at, Input::Persisted { through })
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+        self.input(at, ReplicaInput::Persisted { through })
     }
 
     fn accepts(&self, _: MemberIndex, to: MemberIndex) -> bool {
@@ -106,33 +106,34 @@ impl Driver<ServiceModel> for ServiceWorld {
         if stalls { self.rng.u64(50..450) } else { self.draw_latency() }
     }
 
-    /// Packets that arrive at the same time are sometimes delivered as one batch, as after one socket read.
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+    /// Delivers a message to a member. Packets that arrive at the same time are sometimes delivered as one batch, as
+    /// after one socket read.
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         let mut packets = match message {
             LinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
                 vec![packet]
             }
             other => return self.deliver(link, to, other),
         };
-        let is_next = |event: &Event<_>| match event {
-            Event::Receive(at, on, LinkMessage::Packet(_)) => (*at, *on) == (to, link),
+        let is_next = |event: &SimEvent<_>| match event {
+            SimEvent::Receive(at, on, LinkMessage::Packet(_)) => (*at, *on) == (to, link),
             _ => false,
         };
         while self.rng.bool()
-            && let Some(Event::Receive(_, _, LinkMessage::Packet(packet))) = self.next_now_if(is_next)
+            && let Some(SimEvent::Receive(_, _, LinkMessage::Packet(packet))) = self.next_now_if(is_next)
         {
             packets.push(packet);
         }
-        self.inputs(to, packets.into_iter().map(|packet| Input::Zab(zab::Input::Packet { link, packet })))
+        self.inputs(to, packets.into_iter().map(|packet| ReplicaInput::Zab(zab::ZabInput::Packet { link, packet })))
     }
 
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble> {
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig> {
         let members = last_config(&snapshot);
         self.members[to].running.as_mut()?.received_snapshots.insert(link, snapshot);
         members
     }
 
-    fn finish(&mut self) -> Result<ServiceReport, Violation> {
+    fn finish(&mut self) -> Result<ServiceReport, SimViolation> {
         self.check_recovered()?;
         self.report()
     }
@@ -146,12 +147,16 @@ impl ServiceWorld {
     }
 
     /// Passes an input to a replica, and processes the outputs.
-    pub fn input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation> {
+    pub fn input(&mut self, at: MemberIndex, input: ReplicaInput) -> Result<(), SimViolation> {
         self.inputs(at, [input])
     }
 
     /// Passes a batch of inputs to a replica, and processes the outputs.
-    pub fn inputs(&mut self, at: MemberIndex, inputs: impl IntoIterator<Item = Input>) -> Result<(), Violation> {
+    pub fn inputs(
+        &mut self,
+        at: MemberIndex,
+        inputs: impl IntoIterator<Item = ReplicaInput>,
+    ) -> Result<(), SimViolation> {
         let now = self.members[at].time(self.now_ms);
         if let Some(running) = &mut self.members[at].running {
             running.replica.handle_all(now, inputs);
@@ -165,7 +170,7 @@ impl ServiceWorld {
         let mut to_schedule = Vec::new();
         for (conn, message) in running.sink.take() {
             let is_lost = self.options.planted_bug == Some(ServiceBug::WatchLost)
-                && matches!(message, Message::Event(_))
+                && matches!(message, ReplicaMessage::Event(_))
                 && self.rng.u8(..4) == 0;
             let Some(connection) = running.connections.get_mut(&conn).filter(|_| !is_lost) else { continue };
             connection.push_message(message);
@@ -176,19 +181,19 @@ impl ServiceWorld {
         let incarnation = self.members[at].incarnation;
         for conn in to_schedule {
             let delay = self.rng.u64(..3);
-            self.schedule(delay, Event::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
+            self.schedule(delay, SimEvent::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
         }
     }
 
-    fn verify(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        if self.members[at].running.as_ref().is_none_or(|it| it.role == Role::Looking) {
+    fn verify(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+        if self.members[at].running.as_ref().is_none_or(|it| it.role == ZabRole::Looking) {
             return Ok(());
         }
         let before = self.oracle.verify(self.now_ms, &mut self.members, at)?;
         for index in before..self.oracle.records().len() {
             let header = &self.oracle.records()[index].header;
             let session = header.client_id;
-            if header.cxid == 0 && matches!(self.oracle.records()[index].txn, Change::CloseSession { .. }) {
+            if header.cxid == 0 && matches!(self.oracle.records()[index].txn, Txn::CloseSession { .. }) {
                 self.model.expired += 1;
                 self.check_expiry(session)?;
             }
@@ -197,81 +202,82 @@ impl ServiceWorld {
     }
 
     /// Reports to the replica the sessions that have been active since the last tick.
-    fn report_active_sessions(&mut self, at: MemberIndex) -> Result<(), Violation> {
+    fn report_active_sessions(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let Some(running) = &mut self.members[at].running else { return Ok(()) };
         let touched: Vec<_> = std::mem::take(&mut running.touched).into_iter().collect();
-        let is_learner = !matches!(running.role, Role::Leading { .. });
+        let is_learner = !matches!(running.role, ZabRole::Leading { .. });
         if touched.is_empty() || (is_learner && self.has_bug(ServiceBug::TouchesLost)) {
             return Ok(());
         }
-        self.input(at, Input::Touched(touched))
+        self.input(at, ReplicaInput::Touched(touched))
     }
 
-    fn output(&mut self, at: MemberIndex, output: Output) -> Result<(), Violation> {
+    fn output(&mut self, at: MemberIndex, output: ReplicaOutput) -> Result<(), SimViolation> {
         match output {
-            Output::Persist { ticket, write } => {
+            ReplicaOutput::Persist { seq, write } => {
                 let acks_early = self.has_bug(ServiceBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
-                self.members[at].persist(ticket, write);
+                self.members[at].persist(seq, write);
                 if acks_early {
-                    self.schedule(0, Event::FalselySynced(at, self.members[at].incarnation, ticket));
+                    self.schedule(0, SimEvent::FalselySynced(at, self.members[at].incarnation, seq));
                 }
             }
-            Output::ReplaceState { ticket } => {
+            ReplicaOutput::ReplaceState { seq } => {
                 let Some(running) = &mut self.members[at].running else { return Ok(()) };
-                running.pending_rebuilds.insert(ticket, running.log.clone());
+                running.pending_rebuilds.insert(seq, running.log.clone());
                 let delay = self.rng.u64(..60);
                 self.schedule(
                     delay,
-                    Event::Model(ServiceEvent::StateRebuilt(at, self.members[at].incarnation, ticket)),
+                    SimEvent::Model(ServiceEvent::StateRebuilt(at, self.members[at].incarnation, seq)),
                 );
             }
-            Output::Zab(zab::Output::Resigned) => {
+            ReplicaOutput::Zab(zab::ZabOutput::Resigned) => {
                 self.crash(at);
                 if self.faults_have_ended() {
                     return self.start(at);
                 }
             }
-            Output::Zab(zab::Output::Send { link, packet }) => self.send_packet(at, link, packet),
-            Output::Zab(zab::Output::SendSnapshot { link, zxid }) => {
+            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => self.send_packet(at, link, packet),
+            ReplicaOutput::Zab(zab::ZabOutput::SendSnapshot { link, zxid }) => {
                 let mut snapshot =
                     self.members[at].running.as_ref().map(|it| it.applied().to_vec()).unwrap_or_default();
                 if self.has_bug(ServiceBug::SnapshotShort) {
                     snapshot.pop();
                 }
-                self.send(at, link, LinkMessage::Snapshot(Packet::Snap { zxid }, snapshot));
+                self.send(at, link, LinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
             }
-            Output::Zab(output) => self.zab_output(at, output),
-            Output::RoleChanged(role) => {
+            ReplicaOutput::Zab(output) => self.zab_output(at, output),
+            ReplicaOutput::RoleChanged(role) => {
                 self.record_trace(&("role", at, role));
                 // Also check the transactions that the member applied just before this role change.
                 self.verify(at)?;
                 if let Some(running) = &mut self.members[at].running {
                     running.role = role;
                 }
-                if let Role::Leading { epoch } = role {
+                if let ZabRole::Leading { epoch } = role {
                     self.oracle.commits.record_leader(self.now_ms, at, epoch)?;
                 }
             }
-            Output::Connected { conn, response } => self.on_connect_response(at, conn, &response)?,
-            Output::Close { conn } => {
+            ReplicaOutput::Connected { conn, response } => self.on_connect_response(at, conn, &response)?,
+            ReplicaOutput::Close { conn } => {
                 self.record_trace(&("close", at, conn));
                 self.close_connection(at, conn, true);
             }
-            Output::ReadOnly(_) => {}
-            Output::FatalError(reason) => {
+            ReplicaOutput::ReadOnly(_) => {}
+            ReplicaOutput::FatalError(reason) => {
                 return violated(self.now_ms, "no fatal errors", format!("member {at}: {reason}"));
             }
         }
         Ok(())
     }
 
-    fn send_packet(&mut self, at: MemberIndex, link: LinkId, packet: Packet) {
-        if let Packet::Proposal { zxid, .. } = packet
+    fn send_packet(&mut self, at: MemberIndex, link: LinkId, packet: ZabPacket) {
+        if let ZabPacket::Proposal { zxid, .. } = packet
             && self.has_bug(ServiceBug::ReplyBeforeQuorum)
         {
-            self.schedule(0, Event::Receive(at, link, LinkMessage::Packet(Packet::Ack { zxid })));
+            self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::Ack { zxid })));
         }
-        if matches!(packet, Packet::Request(_)) && self.has_bug(ServiceBug::ForwardedTwice) && self.rng.u8(..10) == 0 {
+        if matches!(packet, ZabPacket::Request(_)) && self.has_bug(ServiceBug::ForwardedTwice) && self.rng.u8(..10) == 0
+        {
             self.send(at, link, LinkMessage::Packet(packet.clone()));
         }
         self.send(at, link, LinkMessage::Packet(packet));
@@ -283,7 +289,7 @@ impl ServiceWorld {
         at: MemberIndex,
         incarnation: u64,
         through: WriteSeq,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         loop {
             let planted_bug = self.options.planted_bug;
             let member = &mut self.members[at];
@@ -293,12 +299,12 @@ impl ServiceWorld {
             let Some(oldest) = running.pending_rebuilds.first_entry().filter(|oldest| *oldest.key() <= through) else {
                 return Ok(());
             };
-            let (ticket, log) = oldest.remove_entry();
+            let (seq, log) = oldest.remove_entry();
             let (tree, sessions) = replay_log(&log, planted_bug);
             running.shared.replace(tree, sessions);
             self.model.state_rebuilds += 1;
             running.verified = 0;
-            self.input(at, Input::StateReplaced { through: ticket })?;
+            self.input(at, ReplicaInput::StateReplaced { through: seq })?;
         }
     }
 
@@ -314,6 +320,6 @@ impl ServiceWorld {
         }
         self.send_to_client(conn, ConnectionMessage::Closed);
         // The replica learns of the close after its current step.
-        self.schedule(0, Event::Model(ServiceEvent::ToMember(at, conn, ConnectionMessage::Closed)));
+        self.schedule(0, SimEvent::Model(ServiceEvent::ToMember(at, conn, ConnectionMessage::Closed)));
     }
 }

@@ -4,68 +4,71 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::replica::pipeline::{Host, Message, PlantedBug, RequestPipeline, Submission, TreeView};
-use menagerie_core::replica::read::{self, Caller};
-use menagerie_core::replica::{ConnId, EventSink, Request, SharedState};
+use menagerie_core::replica::pipeline::{
+    LazyTreeGuard, PipelineBug, PipelineHost, ReplicaMessage, RequestPipeline, SubmitOutcome,
+};
+use menagerie_core::replica::read::{self, ReadContext};
+use menagerie_core::replica::{ConnId, EventSink, ReplicaRequest, SharedReplicaState};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
-use menagerie_core::wire::{Acl, EventKind, Id, OpCode, frame};
+use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType, frame};
 
 use super::options::ServiceBug;
 
 /// Collects a replica's messages until the simulator passes them to the connections.
 #[derive(Clone, Default)]
-pub struct MessageSink(Arc<Mutex<Vec<(ConnId, Message)>>>);
+pub struct MessageSink(Arc<Mutex<Vec<(ConnId, ReplicaMessage)>>>);
 
 impl MessageSink {
     /// Takes all collected messages, oldest first.
-    pub fn take(&self) -> Vec<(ConnId, Message)> {
+    pub fn take(&self) -> Vec<(ConnId, ReplicaMessage)> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn push(&self, conn: ConnId, message: Message) {
+    fn push(&self, conn: ConnId, message: ReplicaMessage) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push((conn, message));
     }
 }
 
 impl EventSink for MessageSink {
-    fn deliver(&self, _: EventKind, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         for conn in connections {
-            self.push(*conn, Message::Event(frame.clone()));
+            self.push(*conn, ReplicaMessage::Event(frame.clone()));
         }
     }
 
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
-        self.push(conn, Message::Replies { frames, close });
+        self.push(conn, ReplicaMessage::Replies { frames, close });
     }
 }
 
 /// A pipeline host without authentication or write throttling.
 #[derive(Default)]
-struct SimHost {
+struct SimPipelineHost {
     conn: ConnId,
     session: i64,
     ids: Arc<[Id]>,
     auth: AuthConfig,
-    messages: VecDeque<Message>,
-    /// Makes the next poll find no message, as if the replica had queued them just after the iteration began.
+    messages: VecDeque<ReplicaMessage>,
+    /// If true, the next `next_message` call returns `None`, as if the replica had queued its messages just after the
+    /// pipeline iteration began.
     delays_messages: bool,
     bug: Option<ServiceBug>,
 }
 
-impl Host for SimHost {
+impl PipelineHost for SimPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> Caller<'_> {
-        Caller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> ReadContext<'_> {
+        ReadContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
         &self.ids
     }
 
-    fn next_message(&mut self) -> Option<Message> {
+    fn next_message(&mut self) -> Option<ReplicaMessage> {
         if std::mem::take(&mut self.delays_messages) { None } else { self.messages.pop_front() }
     }
 
@@ -76,11 +79,11 @@ impl Host for SimHost {
     fn tag(&mut self, _: Option<OpCode>, _: &mut Bytes) {}
 
     /// Every fourth connection behaves as on a server that is short of memory, where writes wait behind reads.
-    fn may_forward_reads(&self) -> bool {
+    fn may_dispatch_reads(&self) -> bool {
         !self.conn.is_multiple_of(4)
     }
 
-    fn planted_bug(&self) -> Option<PlantedBug> {
+    fn planted_bug(&self) -> Option<PipelineBug> {
         match self.bug? {
             ServiceBug::Pipeline(bug) => Some(bug),
             _ => None,
@@ -91,7 +94,7 @@ impl Host for SimHost {
 /// The server side of a simulated client connection.
 pub struct SimConnection {
     pipeline: RequestPipeline<()>,
-    host: SimHost,
+    host: SimPipelineHost,
     input: VecDeque<Bytes>,
     runs: u64,
     /// Replies that [`ServiceBug::ReadOvertakesWrite`] computed on arrival, by xid. They replace the correct ones.
@@ -106,7 +109,7 @@ pub struct ConnectionOutput {
     /// Frames for the client, without length prefixes.
     pub frames: Vec<Bytes>,
     /// Requests for the replica.
-    pub requests: Vec<Request>,
+    pub requests: Vec<ReplicaRequest>,
     /// True if the connection must be closed after the frames are sent.
     pub close: bool,
 }
@@ -116,7 +119,7 @@ impl SimConnection {
     pub fn new(conn: ConnId, bug: Option<ServiceBug>) -> Self {
         SimConnection {
             pipeline: RequestPipeline::new(Arc::default()),
-            host: SimHost { conn, bug, ..SimHost::default() },
+            host: SimPipelineHost { conn, bug, ..SimPipelineHost::default() },
             input: VecDeque::new(),
             runs: 0,
             early_replies: BTreeMap::new(),
@@ -129,13 +132,13 @@ impl SimConnection {
         self.host.session
     }
 
-    /// Completes the handshake.
+    /// Sets the session id, which completes the handshake.
     pub fn set_session(&mut self, session: i64) {
         self.host.session = session;
     }
 
     /// Queues a message from the replica.
-    pub fn push_message(&mut self, message: Message) {
+    pub fn push_message(&mut self, message: ReplicaMessage) {
         self.host.messages.push_back(message);
     }
 
@@ -146,15 +149,16 @@ impl SimConnection {
 
     /// Returns true if the reply that ends the session is queued.
     pub fn is_session_ended(&self) -> bool {
-        self.host.messages.iter().any(|message| matches!(message, Message::Replies { close: true, .. }))
+        self.host.messages.iter().any(|message| matches!(message, ReplicaMessage::Replies { close: true, .. }))
     }
 
     /// Runs pipeline iterations until the connection has to wait for the client or the replica.
-    pub fn run(&mut self, shared: &SharedState) -> ConnectionOutput {
+    pub fn run(&mut self, shared: &SharedReplicaState) -> ConnectionOutput {
         let mut late_events = VecDeque::new();
         if self.host.bug == Some(ServiceBug::WatchAfterReply) {
             let messages = std::mem::take(&mut self.host.messages).into_iter();
-            (late_events, self.host.messages) = messages.partition(|message| matches!(message, Message::Event(_)));
+            (late_events, self.host.messages) =
+                messages.partition(|message| matches!(message, ReplicaMessage::Event(_)));
         }
         self.runs += 1;
         self.host.delays_messages = self.runs.is_multiple_of(3);
@@ -168,24 +172,24 @@ impl SimConnection {
                 break;
             }
         }
-        ConnectionOutput { frames, requests: self.pipeline.take_forwarded(), close: self.pipeline.is_closing() }
+        ConnectionOutput { frames, requests: self.pipeline.take_dispatched(), close: self.pipeline.is_closing() }
     }
 
     /// Returns the frames that a server still sends when it closes the connection.
-    pub fn flush_before_close(mut self, shared: &SharedState) -> Vec<Bytes> {
-        self.pipeline.drain_messages(&mut self.host, &mut TreeView::new(shared));
+    pub fn flush_before_close(mut self, shared: &SharedReplicaState) -> Vec<Bytes> {
+        self.pipeline.drain_messages(&mut self.host, &mut LazyTreeGuard::new(shared));
         self.take_frames()
     }
 
-    fn iterate(&mut self, shared: &SharedState) {
-        let mut view = TreeView::new(shared);
+    fn iterate(&mut self, shared: &SharedReplicaState) {
+        let mut view = LazyTreeGuard::new(shared);
         self.pipeline.advance(&mut self.host, &mut view);
         while self.pipeline.can_submit(&self.host)
             && let Some(frame) = self.input.pop_front()
         {
             let frame = self.apply_request_bug(shared, frame);
             let submission = self.pipeline.submit(&mut self.host, &mut view, frame);
-            if !matches!(submission, Submission::Accepted | Submission::UnknownOpcode(_)) {
+            if !matches!(submission, SubmitOutcome::Accepted | SubmitOutcome::UnknownOpcode(_)) {
                 self.pipeline.close();
             }
         }
@@ -201,7 +205,7 @@ impl SimConnection {
     }
 
     /// Applies the planted bugs that act on an incoming request, and returns the frame to submit.
-    fn apply_request_bug(&mut self, shared: &SharedState, frame: Bytes) -> Bytes {
+    fn apply_request_bug(&mut self, shared: &SharedReplicaState, frame: Bytes) -> Bytes {
         let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(&frame) else { return frame };
         let mut buffer = BytesMut::new();
         match (self.host.bug, OpCode::from_i32(op)) {

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedState, Timestamp};
+use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp};
 use menagerie_core::state::auth::AuthConfig;
-use menagerie_core::zab::{self, DiskWrite, LinkId, Role, WriteSeq};
+use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::ServiceModel;
 use super::host::{MessageSink, SimConnection};
 use super::options::{ServiceBug, ServiceOptions};
 use super::storage::{RealStorage, check_recovered};
 use super::txns::{last_config, last_zxid_of, replay_log};
-use crate::sim::disk::Txn;
+use crate::sim::disk::EncodedTxn;
 use crate::sim::world::{self, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 12;
 
 /// One member of the service simulation.
-pub type ServiceMember = world::Member<ServiceModel>;
+pub type ServiceMember = world::SimMember<ServiceModel>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
-pub struct MachineState {
+pub struct SimMachineState {
     /// A mirror of the simulated disk, in runs that use the real storage code.
     storage: Option<RealStorage>,
     /// The inconsistency that the last crash left in the files, if any.
@@ -40,29 +40,29 @@ pub struct ReplicaProcess {
     /// The replica state machine.
     pub replica: Replica,
     /// The tree, sessions and watches, which the replica shares with the connections.
-    pub shared: Arc<SharedState>,
+    pub shared: Arc<SharedReplicaState>,
     /// The replica's messages for its client connections.
     pub sink: MessageSink,
     /// All transactions of the member, including the ones that are not durable yet.
-    pub log: Vec<Txn>,
+    pub log: Vec<EncodedTxn>,
     /// Length of the prefix of `log` that the oracle has checked.
     pub verified: usize,
     /// Snapshots that have been received and not yet installed.
-    pub received_snapshots: BTreeMap<LinkId, Vec<Txn>>,
+    pub received_snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
     /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
-    pub pending_rebuilds: BTreeMap<WriteSeq, Vec<Txn>>,
+    pub pending_rebuilds: BTreeMap<WriteSeq, Vec<EncodedTxn>>,
     /// The open client connections.
     pub connections: BTreeMap<ConnId, SimConnection>,
     /// The sessions that were active since the last report to the replica, each with its last activity in monotonic
     /// milliseconds.
     pub touched: BTreeMap<i64, u64>,
     /// The member's current role.
-    pub role: Role,
+    pub role: ZabRole,
 }
 
-impl MachineState {
+impl SimMachineState {
     /// Creates the persistent state of a member that has never run, and completes its Zab configuration.
-    pub fn new(id: i64, config: &mut zab::Config, options: &ServiceOptions) -> Self {
+    pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServiceOptions) -> Self {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(replica::decode_reconfig);
         // Runs with other planted bugs use only the simulated disk, because the real files would contradict it.
@@ -70,7 +70,7 @@ impl MachineState {
             options.uses_real_storage && matches!(options.planted_bug, None | Some(ServiceBug::LogNotSynced));
         let storage = || RealStorage::new(options.seed.wrapping_add_signed(id << 32), options.planted_bug.is_none());
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
-        MachineState {
+        SimMachineState {
             storage: uses_real_storage.then(storage),
             storage_error: None,
             started_ms: 0,
@@ -111,7 +111,7 @@ impl ServiceMember {
         self.machine.started_ms = now_ms;
         let sink = MessageSink::default();
         self.config.next_ensemble = last_config(&log);
-        let shared = Arc::new(SharedState::new(tree, sessions, Box::new(sink.clone())));
+        let shared = Arc::new(SharedReplicaState::new(tree, sessions, Box::new(sink.clone())));
         let config = ReplicaConfig {
             work_per_iteration: self.machine.work_per_iteration,
             ..config(u8::try_from(self.id).unwrap_or(u8::MAX))
@@ -128,7 +128,7 @@ impl ServiceMember {
             pending_rebuilds: BTreeMap::new(),
             connections: BTreeMap::new(),
             touched: BTreeMap::new(),
-            role: Role::Looking,
+            role: ZabRole::Looking,
         });
         Ok(())
     }
@@ -187,7 +187,7 @@ impl ServiceMember {
     }
 
     /// Applies a write to the in-memory log, and queues it for the disk.
-    pub fn persist(&mut self, ticket: WriteSeq, write: DiskWrite) {
+    pub fn persist(&mut self, seq: WriteSeq, write: DiskWrite) {
         let Some(running) = &mut self.running else { return };
         let mut installed = Vec::new();
         match &write {
@@ -199,13 +199,13 @@ impl ServiceMember {
             }
             DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) => {}
         }
-        self.disk.write(ticket, Some(write), installed);
+        self.disk.write(seq, Some(write), installed);
     }
 }
 
 impl ReplicaProcess {
     /// Returns the transactions that have been applied to the tree.
-    pub fn applied(&self) -> &[Txn] {
+    pub fn applied(&self) -> &[EncodedTxn] {
         let last = self.shared.tree().last_zxid();
         &self.log[..self.log.partition_point(|(zxid, _)| *zxid <= last)]
     }

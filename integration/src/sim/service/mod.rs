@@ -24,26 +24,26 @@ pub mod oracle;
 pub mod storage;
 pub mod txns;
 
-pub use super::Violation;
+pub use super::SimViolation;
 pub use options::{ServiceBug, ServiceOptions};
 
 use bytes::Bytes;
 use menagerie_core::replica::ConnId;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::zab::{Config, Quorum, Role, WriteSeq};
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::{QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
 
-use crate::check::{self, History};
+use crate::check::{self, ServiceHistory};
 use crate::sim::command::Simulation;
 use crate::sim::disk::SimDisk;
 use crate::sim::network::MemberIndex;
-use crate::sim::world::{self, Model};
-use clients::Clients;
-use member::{MachineState, ReplicaProcess};
-use operator::Operator;
+use crate::sim::world::{self, SimModel};
+use clients::SimClients;
+use member::{ReplicaProcess, SimMachineState};
+use operator::SimOperator;
 use oracle::{ServiceOracle, violated};
 
 /// Runs the service simulation once.
-pub fn run(options: &ServiceOptions) -> Result<ServiceReport, Violation> {
+pub fn run(options: &ServiceOptions) -> Result<ServiceReport, SimViolation> {
     ServiceWorld::new(options.clone()).run()
 }
 
@@ -51,7 +51,7 @@ pub fn run(options: &ServiceOptions) -> Result<ServiceReport, Violation> {
 pub const QUIET_MS: u64 = 1_500;
 
 /// The state of one run of the service simulation.
-pub type ServiceWorld = world::World<ServiceModel>;
+pub type ServiceWorld = world::SimWorld<ServiceModel>;
 
 /// The statistics of a service run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +81,8 @@ pub enum ConnectionMessage {
     Closed,
 }
 
-/// An event that only the service simulation has. A `u64` is the incarnation of the member.
+/// An event that only the service simulation has. A `u64` field is the member's incarnation (its number of starts) when
+/// the event was scheduled.
 #[derive(Debug)]
 pub enum ServiceEvent {
     /// A member finishes rebuilding its state from disk.
@@ -94,37 +95,37 @@ pub enum ServiceEvent {
     ToClient(ConnId, ConnectionMessage),
     /// The client with this index takes its next step.
     ClientTimer(usize),
-    /// The operator takes its next step.
+    /// The simulated operator, which sends `reconfig` requests, takes its next step.
     OperatorStep,
 }
 
-/// The model of the service simulation.
+/// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
 #[derive(Debug, Default)]
 pub struct ServiceModel {
-    pub(super) clients: Clients,
-    pub(super) operator: Operator,
+    pub(super) clients: SimClients,
+    pub(super) operator: SimOperator,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.
     pub(super) state_rebuilds: usize,
 }
 
-impl Model for ServiceModel {
+impl SimModel for ServiceModel {
     type Bug = ServiceBug;
     type Event = ServiceEvent;
     type Process = ReplicaProcess;
-    type Machine = MachineState;
+    type Machine = SimMachineState;
     type Oracle = ServiceOracle;
     type Report = ServiceReport;
-    /// Large enough for a whole run, because client histories are only checked at the end.
+    /// The trace is long enough for a whole run, because client histories are only checked at the end.
     const TRACE_LINES: usize = 500_000;
 
-    fn new(_: Ensemble, ensemble: &Ensemble) -> (Self, ServiceOracle) {
-        (ServiceModel::default(), ServiceOracle::new(Quorum::of(ensemble)))
+    fn new(_: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ServiceOracle) {
+        (ServiceModel::default(), ServiceOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(id: i64, config: &mut Config, options: &ServiceOptions) -> (SimDisk, MachineState) {
-        (SimDisk::new(None), MachineState::new(id, config, options))
+    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServiceOptions) -> (SimDisk, SimMachineState) {
+        (SimDisk::new(None), SimMachineState::new(id, config, options))
     }
 
     fn target(event: &ServiceEvent) -> Option<MemberIndex> {
@@ -139,12 +140,12 @@ impl Model for ServiceModel {
 
 impl ServiceWorld {
     /// Returns the clients' logs and the committed transactions.
-    pub fn history(&self) -> History {
-        History { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
+    pub fn history(&self) -> ServiceHistory {
+        ServiceHistory { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
     }
 
     /// Checks the client history, and returns the statistics of the run.
-    pub fn report(&self) -> Result<ServiceReport, Violation> {
+    pub fn report(&self) -> Result<ServiceReport, SimViolation> {
         let summary = check::check(&self.history());
         Ok(ServiceReport {
             events: self.events,
@@ -160,15 +161,15 @@ impl ServiceWorld {
 
     /// Checks that all members follow one leader and have the same state, that live clients are served, and that the
     /// sessions of dead clients have expired.
-    pub fn check_recovered(&mut self) -> Result<(), Violation> {
+    pub fn check_recovered(&mut self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
         for at in 0..self.members.len() {
             self.oracle.verify(at_ms, &mut self.members, at)?;
         }
         let running: Vec<_> = self.members.iter().filter_map(|member| member.running.as_ref()).collect();
-        let leaders = running.iter().filter(|it| matches!(it.role, Role::Leading { .. })).count();
+        let leaders = running.iter().filter(|it| matches!(it.role, ZabRole::Leading { .. })).count();
         let leaderless =
-            running.iter().filter(|it| it.role == Role::Looking).count() + self.members.len() - running.len();
+            running.iter().filter(|it| it.role == ZabRole::Looking).count() + self.members.len() - running.len();
         let last_zxids: Vec<_> = running.iter().map(|it| it.shared.tree().last_zxid()).collect();
         if leaders != 1 || leaderless > 0 || last_zxids.iter().any(|state| *state != self.oracle.last_zxid()) {
             let detail = format!("{leaders} leaders, {leaderless} members without one, last zxids {last_zxids:?}");
@@ -182,7 +183,7 @@ impl ServiceWorld {
     }
 }
 
-/// Runs the service simulation from the command line.
+/// The command-line entry point of the service simulation.
 #[derive(Debug)]
 pub struct ServiceSimulation;
 
@@ -191,7 +192,7 @@ impl Simulation for ServiceSimulation {
     type Report = ServiceReport;
     const BUGS: &'static [(ServiceBug, &'static str)] = &ServiceBug::ALL;
 
-    fn run(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Result<ServiceReport, Violation> {
+    fn run(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Result<ServiceReport, SimViolation> {
         ServiceWorld::new(ServiceOptions { planted_bug, ..ServiceOptions::for_seed(seed) }).run()
     }
 

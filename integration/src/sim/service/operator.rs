@@ -1,21 +1,21 @@
 //! The reconfiguration workload: a simulated operator sends random `reconfig` requests to the current leader.
 
-use menagerie_core::replica::{ConnId, Input, Request};
+use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaRequest};
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigRequest};
-use menagerie_core::zab::Role;
+use menagerie_core::zab::ZabRole;
 
-use super::{ServiceEvent, ServiceWorld, Violation};
+use super::{ServiceEvent, ServiceWorld, SimViolation};
 use crate::sim::network::MemberIndex;
-use crate::sim::world::Event;
+use crate::sim::world::SimEvent;
 
 /// Base of the operator's connection ids, far above any id that a client uses.
 const CONN_ID_BASE: ConnId = 1 << 40;
 
 /// The state of the simulated operator: its connection (member, incarnation and id), and its session once that is open.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Operator {
+pub struct SimOperator {
     connections: u64,
     connection: Option<(MemberIndex, u64, ConnId)>,
     session: Option<i64>,
@@ -24,26 +24,26 @@ pub struct Operator {
 
 impl ServiceWorld {
     /// Runs one step of the operator. It sends a `reconfig` to the leader, or opens a session there if it has none.
-    pub(super) fn step_operator(&mut self) -> Result<(), Violation> {
+    pub(super) fn step_operator(&mut self) -> Result<(), SimViolation> {
         if self.options.reconfig_interval_ms == 0 || self.faults_have_ended() {
             return Ok(());
         }
         let pause = self.rng.u64(1..self.options.reconfig_interval_ms * 2);
-        self.schedule(pause, Event::Model(ServiceEvent::OperatorStep));
+        self.schedule(pause, SimEvent::Model(ServiceEvent::OperatorStep));
         let is_active_leader = |at: &MemberIndex| {
             let running = self.members[*at].running.as_ref().filter(|_| !self.members[*at].is_paused());
-            running.is_some_and(|it| matches!(it.role, Role::Leading { .. }))
+            running.is_some_and(|it| matches!(it.role, ZabRole::Leading { .. }))
         };
         let Some(leader) = (0..self.members.len()).find(is_active_leader) else { return Ok(()) };
         let incarnation = self.members[leader].incarnation;
         match self.model.operator {
-            Operator { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
+            SimOperator { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
                 if (at, conn_incarnation) == (leader, incarnation) =>
             {
                 self.model.operator.xid += 1;
                 let (xid, body) = (self.model.operator.xid, self.draw_reconfig().to_bytes());
-                let request = Request { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
-                self.input(leader, Input::Request(request))
+                let request = ReplicaRequest { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
+                self.input(leader, ReplicaInput::Request(request))
             }
             _ => {
                 self.model.operator.connections += 1;
@@ -51,7 +51,7 @@ impl ServiceWorld {
                 (self.model.operator.connection, self.model.operator.session) =
                     (Some((leader, incarnation, conn)), None);
                 let request = ConnectRequest { timeout_ms: 1_000, ..ConnectRequest::default() };
-                self.input(leader, Input::Connect { conn, request })
+                self.input(leader, ReplicaInput::Connect { conn, request })
             }
         }
     }

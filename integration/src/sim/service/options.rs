@@ -1,8 +1,8 @@
 //! The parameters and the planted bugs of the service simulation.
 
-use menagerie_core::replica::pipeline::PlantedBug;
+use menagerie_core::replica::pipeline::PipelineBug;
 
-use crate::sim::options::RunOptions;
+use crate::sim::options::SimOptions;
 
 /// A bug that can be planted in the service simulation, to test that the checks detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum ServiceBug {
     /// The transaction log is written but never fsynced. This only affects runs that use the real storage code.
     LogNotSynced,
     /// A past ordering bug, re-enabled inside the production request pipeline.
-    Pipeline(PlantedBug),
+    Pipeline(PipelineBug),
 }
 
 impl ServiceBug {
@@ -54,14 +54,14 @@ impl ServiceBug {
         (ServiceBug::SyncAnsweredLocally, "sync-answered-locally"),
         (ServiceBug::SnapshotShort, "snapshot-short"),
         (ServiceBug::LogNotSynced, "log-not-synced"),
-        (ServiceBug::Pipeline(PlantedBug::ReadSeesLaterWrite), "read-sees-later-write"),
-        (ServiceBug::Pipeline(PlantedBug::ReadOvertakesEvent), "read-overtakes-event"),
-        (ServiceBug::Pipeline(PlantedBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
+        (ServiceBug::Pipeline(PipelineBug::ReadSeesLaterWrite), "read-sees-later-write"),
+        (ServiceBug::Pipeline(PipelineBug::ReadOvertakesEvent), "read-overtakes-event"),
+        (ServiceBug::Pipeline(PipelineBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
     ];
 }
 
 /// The parameters of a service run.
-pub type ServiceOptions = RunOptions<ServiceBug>;
+pub type ServiceOptions = SimOptions<ServiceBug>;
 
 impl ServiceOptions {
     /// Derives the ensemble, the workload and the fault mix from the seed.

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::txn::{Txn as Change, TxnRecord};
-use menagerie_core::zab::Quorum;
+use menagerie_core::wire::txn::{Txn, TxnRecord};
+use menagerie_core::zab::QuorumVerifier;
 
-use super::Violation;
+use super::SimViolation;
 use super::member::ServiceMember;
 use super::txns::{config_of, last_zxid_of};
-use crate::sim::disk::Txn;
+use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
 use crate::sim::violation::CommitHistory;
 pub use crate::sim::violation::violated;
@@ -35,7 +35,7 @@ pub struct ServiceOracle {
 
 impl ServiceOracle {
     /// Creates an oracle for an ensemble with the initial `quorum`.
-    pub fn new(quorum: Quorum) -> Self {
+    pub fn new(quorum: QuorumVerifier) -> Self {
         let (records, digests, sessions, issued_sessions) = Default::default();
         ServiceOracle {
             commits: CommitHistory::new(quorum),
@@ -75,7 +75,7 @@ impl ServiceOracle {
         member: &ServiceMember,
         session: i64,
         resumed: bool,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), SimViolation> {
         let id = member.id;
         if !resumed && !self.issued_sessions.insert(session) {
             return violated(at_ms, "sessions are unique", format!("member {id} reused session id 0x{session:x}"));
@@ -91,7 +91,12 @@ impl ServiceOracle {
     /// Transactions that no member has applied before are recorded as committed.
     ///
     /// Returns the number of committed transactions before this call.
-    pub fn verify(&mut self, at_ms: u64, members: &mut [ServiceMember], at: MemberIndex) -> Result<usize, Violation> {
+    pub fn verify(
+        &mut self,
+        at_ms: u64,
+        members: &mut [ServiceMember],
+        at: MemberIndex,
+    ) -> Result<usize, SimViolation> {
         let before = self.records.len();
         let Some(running) = members[at].running.as_ref() else { return Ok(before) };
         let applied = running.applied().len();
@@ -118,18 +123,27 @@ impl ServiceOracle {
         Ok(before)
     }
 
-    fn commit(&mut self, at_ms: u64, members: &[ServiceMember], at: MemberIndex, txn: &Txn) -> Result<(), Violation> {
+    fn commit(
+        &mut self,
+        at_ms: u64,
+        members: &[ServiceMember],
+        at: MemberIndex,
+        txn: &EncodedTxn,
+    ) -> Result<(), SimViolation> {
         let (zxid, payload) = txn;
         let is_durable_on = |id| members.iter().any(|member| member.id == id && member.disk.is_durable(txn));
         self.commits.commit(at_ms, at, txn, config_of(txn).as_ref(), is_durable_on)?;
         let record = TxnRecord::from_bytes(payload);
-        let record =
-            record.map_err(|error| Violation { at_ms, invariant: "transactions decode", detail: error.to_string() })?;
+        let record = record.map_err(|error| SimViolation {
+            at_ms,
+            invariant: "transactions decode",
+            detail: error.to_string(),
+        })?;
         match &record.txn {
-            Change::CreateSession { timeout_ms } => {
+            Txn::CreateSession { timeout_ms } => {
                 self.sessions.insert(record.header.client_id, *timeout_ms);
             }
-            Change::CloseSession { .. } => {
+            Txn::CloseSession { .. } => {
                 self.sessions.remove(&record.header.client_id);
             }
             _ => {}

@@ -8,17 +8,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use menagerie_core::replica::SharedState;
+use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, EpochFile, Error, LogOptions, MemDisk, RecoverOptions, Recovered, Store, StoreOptions,
+    self, Disk, DurableStore, EpochFile, Error, MemDisk, RecoverOptions, RecoveredData, StoreOptions, TxnLogOptions,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
 
 use super::txns::{last_zxid_of, replay_log};
-use crate::sim::disk::{RecoveredPosition, Txn};
+use crate::sim::disk::{EncodedTxn, RecoveredPosition};
 
 const DIR: &str = "/version-2";
 /// Number of complete snapshots that a purge keeps.
@@ -28,7 +28,7 @@ const RETAINED_SNAPSHOTS: usize = 3;
 pub struct RealStorage {
     disk: MemDisk,
     /// The open store, or `None` while the member is down.
-    store: Option<Store>,
+    store: Option<DurableStore>,
     /// The last zxid that is durable in the log. The tree may be ahead of it.
     last_logged_zxid: Zxid,
     /// The cursor and sessions of the snapshot in progress.
@@ -59,7 +59,7 @@ impl RealStorage {
     }
 
     /// Recovers from the files as a server does at startup. Returns the tree with its sessions, and the state for Zab.
-    pub fn start(&mut self, window: usize) -> Result<(Recovered, zab::Recovered), String> {
+    pub fn start(&mut self, window: usize) -> Result<(RecoveredData, zab::RecoveredZabState), String> {
         let (disk, dir, options) = (self.disk(), Path::new(DIR), RecoverOptions::default());
         let read = || {
             let recovered = storage::recover(&disk, dir, dir, &options)?;
@@ -83,11 +83,12 @@ impl RealStorage {
         self.last_logged_zxid = last;
         let log = RecentLog::new(recent.before, entries, window, usize::MAX);
         // Preallocate little, so that crashes often hit a log file while it grows.
-        let log_options = LogOptions { pre_alloc_bytes: 4096, force_sync: self.force_sync, ..LogOptions::default() };
+        let log_options =
+            TxnLogOptions { pre_alloc_bytes: 4096, force_sync: self.force_sync, ..TxnLogOptions::default() };
         let options = StoreOptions { log: log_options, recover: options };
-        self.store = Some(Store::open(disk, dir.into(), dir.into(), options));
+        self.store = Some(DurableStore::open(disk, dir.into(), dir.into(), options));
         let oldest = storage::oldest_snapshot(&self.disk, Path::new(DIR)).map_err(|error| error.to_string())?;
-        Ok((recovered, zab::Recovered { epochs, log, oldest_snapshot: oldest.unwrap_or(last) }))
+        Ok((recovered, zab::RecoveredZabState { epochs, log, oldest_snapshot: oldest.unwrap_or(last) }))
     }
 
     /// Performs `writes` and makes them durable. If `may_snapshot` is true, sometimes also starts a snapshot.
@@ -95,8 +96,8 @@ impl RealStorage {
     /// If `may_fail` is true, the disk occasionally fails. The result is then false, and the member must stop.
     pub fn sync(
         &mut self,
-        writes: &[(DiskWrite, Vec<Txn>)],
-        shared: &SharedState,
+        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        shared: &SharedReplicaState,
         may_snapshot: bool,
         may_fail: bool,
     ) -> Result<bool, String> {
@@ -117,7 +118,7 @@ impl RealStorage {
     }
 
     /// Reloads the files, and checks that they hold the state that results from the transactions in `state`.
-    pub fn check(&mut self, state: &[Txn]) -> Result<(), String> {
+    pub fn check(&mut self, state: &[EncodedTxn]) -> Result<(), String> {
         let store = self.store.as_mut().ok_or("the store is closed")?;
         let recovered = store.reload().map_err(|error| error.to_string())?;
         check_recovered(&recovered, state)
@@ -126,8 +127,8 @@ impl RealStorage {
     /// Simulates a process crash or power loss during `writes`. Returns the epochs and last zxid that can be recovered.
     pub fn crash(
         &mut self,
-        writes: &[(DiskWrite, Vec<Txn>)],
-        shared: Option<&SharedState>,
+        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        shared: Option<&SharedReplicaState>,
     ) -> Result<RecoveredPosition, String> {
         if let Some(shared) = shared {
             let steps = if self.rng.bool() { self.rng.u64(..6) } else { self.rng.u64(..60) };
@@ -158,7 +159,11 @@ impl RealStorage {
         Arc::new(self.disk.clone())
     }
 
-    fn perform_writes(&mut self, writes: &[(DiskWrite, Vec<Txn>)], shared: &SharedState) -> Result<(), Error> {
+    fn perform_writes(
+        &mut self,
+        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        shared: &SharedReplicaState,
+    ) -> Result<(), Error> {
         for (write, state) in writes {
             // A truncation or snapshot installation must wait for the snapshot in progress.
             if matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. }) {
@@ -190,7 +195,7 @@ impl RealStorage {
         Ok(())
     }
 
-    fn receive_snapshot(&mut self, zxid: Zxid, state: &[Txn]) -> Result<storage::ReceivedSnapshot, Error> {
+    fn receive_snapshot(&mut self, zxid: Zxid, state: &[EncodedTxn]) -> Result<storage::ReceivedSnapshot, Error> {
         let (tree, sessions) = replay_log(state, None);
         let mut image = Vec::new();
         snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &sessions, |visit| visit(&tree))?;
@@ -201,7 +206,7 @@ impl RealStorage {
 
     /// Randomly starts a snapshot or finishes the one in progress. The tree keeps changing in between, so snapshots are
     /// fuzzy.
-    fn step_snapshot(&mut self, shared: &SharedState, may_begin: bool) -> Result<(), Error> {
+    fn step_snapshot(&mut self, shared: &SharedReplicaState, may_begin: bool) -> Result<(), Error> {
         if self.snapshot_in_progress.is_some() {
             return if self.rng.u8(..4) == 0 { self.finish_snapshot(shared) } else { Ok(()) };
         }
@@ -213,7 +218,7 @@ impl RealStorage {
         Ok(())
     }
 
-    fn finish_snapshot(&mut self, shared: &SharedState) -> Result<(), Error> {
+    fn finish_snapshot(&mut self, shared: &SharedReplicaState) -> Result<(), Error> {
         let Some((cursor, sessions)) = self.snapshot_in_progress.take() else { return Ok(()) };
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&shared.tree());
         // If the tree is ahead of the log, a server waits for the log or abandons the snapshot. The simulator abandons
@@ -230,7 +235,7 @@ impl RealStorage {
 }
 
 /// Checks that recovery had no warnings and produced the state that results from the transactions in `state`.
-pub fn check_recovered(recovered: &Recovered, state: &[Txn]) -> Result<(), String> {
+pub fn check_recovered(recovered: &RecoveredData, state: &[EncodedTxn]) -> Result<(), String> {
     let (tree, sessions) = replay_log(state, None);
     let is_same = (recovered.last_zxid, recovered.tree.digest(), &recovered.sessions)
         == (last_zxid_of(state), tree.digest(), &sessions);

@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, PathRequest, SetDataRequest};
 use menagerie_core::wire::{AddWatchMode, OpCode, frame};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::hostile::{HostileReport, HostileTest};
+use menagerie_integration::faults::hostile::{HostileInputReport, HostileInputTest};
 use menagerie_integration::harness::healthy_client::HealthyClient;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process, wait};
 
-/// Maximum growth of the server's RSS in any of these tests. For comparison, 100 stalled readers would need more than a
-/// gigabyte if the server buffered all their replies.
+/// Maximum growth of the server's RSS that `check_memory` accepts, in KiB. For comparison, 100 stalled readers would
+/// need more than a gigabyte if the server buffered all their replies.
 const MAX_RSS_GROWTH_KIB: u64 = 160 << 10;
 /// Number of `getData` requests that each stalled reader sends without reading a reply.
 const READS_PER_CLIENT: usize = 3000;
@@ -36,7 +36,7 @@ fn scaled(count: usize) -> usize {
 
 /// A server, a healthy client that keeps writing to it, and the server's RSS before the abuse starts.
 struct AbuseFixture {
-    server: Server,
+    server: ServerProcess,
     healthy: HealthyClient,
     before_kib: u64,
 }
@@ -45,7 +45,7 @@ impl AbuseFixture {
     fn start(settings: &[(&str, &str)]) -> TestResult<Self> {
         let settings: Vec<_> =
             [("maxSessionTimeout", "60000"), ("preAllocSize", "1024")].iter().chain(settings).copied().collect();
-        let server = Server::start_with(Software::menagerie()?, &settings)?;
+        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
         let healthy = HealthyClient::start(server.connect_string(), "healthy");
         std::thread::sleep(Duration::from_millis(200));
         let before_kib = process::rss_kib(server.pid().ok_or("the server is not running")?)?;
@@ -96,11 +96,11 @@ fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
         readers.push(reader);
     }
     let stuck = readers.len() as u64;
-    fixture.wait_for("menagerie_connections_not_taking", |waiting| waiting >= stuck)?;
+    fixture.wait_for("menagerie_connections_write_blocked", |waiting| waiting >= stuck)?;
     let label = format!("{stuck} readers that requested {} MB each", READS_PER_CLIENT * VALUE_BYTES / 1_000_000);
     fixture.check_memory(&label)?;
     drop(readers);
-    fixture.wait_for("menagerie_connections_not_taking", |waiting| waiting == 0)?;
+    fixture.wait_for("menagerie_connections_write_blocked", |waiting| waiting == 0)?;
     fixture.finish(&label)
 }
 
@@ -207,11 +207,14 @@ fn partial_frames_use_bounded_memory_and_sessionless_connections_expire() -> Tes
     fixture.finish(&label)
 }
 
-/// The server immediately closes a connection that exceeds a limit, and keeps serving the others.
+/// Checks that the server closes a connection that exceeds `maxClientCnxns` or the connection throttle, and counts the
+/// rejection in `mntr`.
 #[test]
 fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
-    let server =
-        Server::start_with(Software::menagerie()?, &[("maxClientCnxns", "5"), ("maxSessionTimeout", "60000")])?;
+    let server = ServerProcess::start_with(
+        ServerSoftware::menagerie()?,
+        &[("maxClientCnxns", "5"), ("maxSessionTimeout", "60000")],
+    )?;
     let mut five = (0..5).map(|_| RawConnection::with_session(server.port(), 60_000)).collect::<Result<Vec<_>, _>>()?;
     RawConnection::open(server.port())?.wait_for_hang_up()?;
     five.pop();
@@ -227,7 +230,7 @@ fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
     assert!(rejected.lines().any(|line| line.starts_with("zk_connection_rejected\t") && !line.ends_with("\t0")));
 
     let tokens = [("connection_throttle_tokens", "2"), ("connection_throttle_fill_time", "1000000")];
-    let server = Server::start_with(Software::menagerie()?, &tokens)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &tokens)?;
     let _sessions =
         [RawConnection::with_session(server.port(), 10_000)?, RawConnection::with_session(server.port(), 10_000)?];
     let mut refused = RawConnection::open(server.port())?;
@@ -240,11 +243,13 @@ fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
     Ok(())
 }
 
-/// A short version of `harness hostile`, which runs for minutes.
+/// Sends hostile frames to a server for a few seconds. `harness hostile` runs the same test for minutes.
 #[test]
 fn server_survives_a_short_hostile_frame_soak() -> TestResult {
-    let soak = |seconds| HostileTest { duration: Duration::from_secs(seconds), seed: 1 }.run(Software::menagerie()?);
-    let is_enough = |outcome: &HostileReport| outcome.sent > 100 && outcome.opened > 10 && outcome.writes > 10;
+    let soak = |seconds| {
+        HostileInputTest { duration: Duration::from_secs(seconds), seed: 1 }.run(ServerSoftware::menagerie()?)
+    };
+    let is_enough = |outcome: &HostileInputReport| outcome.sent > 100 && outcome.opened > 10 && outcome.writes > 10;
     let mut outcome = soak(4)?;
     if !is_enough(&outcome) {
         println!("too little traffic; retrying with a longer run: {outcome}");

@@ -10,59 +10,59 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, WAIT_TIMEOUT};
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::SoftwarePair;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{offline, requirement};
 
-/// More transactions than a member keeps in memory for syncing learners with a DIFF.
+/// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
 const BEYOND_DIFF_WINDOW: usize = 700;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_follower_resyncs() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     let victim = kill_follower(&mut ensemble)?;
     ensemble.member(victim).wipe()?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     restart_and_sync(&mut ensemble, victim)?;
     assert_eq!(count(&client).await?, 100);
     Ok(())
 }
 
-/// Checks that a wiped member cannot vote until it has synced. `letters` selects each member's software (see
-/// `SoftwarePair::builder`).
+/// Checks that a wiped member cannot vote until it has synced. `letters` has one letter per member: `o` for Menagerie,
+/// `t` for ZooKeeper.
 ///
 /// Regression test: with `db.autocreate=false`, a wiped member refused to start, and the error advised creating a file
 /// that restored its vote at once. The member could then elect a leader that lacked committed transactions, which were
 /// truncated. Also, a Menagerie leader disconnected a wiped ZooKeeper member instead of syncing it.
 async fn check_wiped_member_has_no_vote(letters: &str) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
-    let mut ensemble = both.builder(letters)?.set("db.autocreate", "false").prepare()?;
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let mut ensemble = pair.builder(letters)?.set("db.autocreate", "false").prepare()?;
     for member in ensemble.members() {
         fs::write(member.data_dir().join("initialize"), "")?;
     }
     ensemble.start_all()?;
     ensemble.wait_until_all_serve()?;
     let client = connect(&ensemble).await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     ensemble.member_mut(2).kill9()?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     ensemble.kill_members(&[1, 3])?;
     ensemble.member(1).wipe()?;
     ensemble.start_members(&[1, 2])?;
-    // Long enough for members 1 and 2 to elect a leader, if the wiped member could vote.
+    // Wait long enough for members 1 and 2 to elect a leader, if the wiped member could vote.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(ensemble.leader(), None);
     ensemble.member_mut(3).start()?;
     ensemble.wait_until_all_serve()?;
     assert_eq!(count(&client).await?, 100);
     // A ZooKeeper leader reports a different zxid from its followers until the first transaction of its epoch.
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     ensemble.wait_until_consistent()?;
     // The wiped member has synced, so it counts towards the quorum again.
     ensemble.member_mut(2).kill9()?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     assert_eq!(count(&client).await?, 200);
     Ok(())
 }
@@ -85,7 +85,7 @@ async fn wiped_menagerie_member_syncs_from_a_zookeeper_leader() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_leader_resyncs() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     let victim = ensemble.wait_for_leader()?;
     ensemble.member_mut(victim).kill9()?;
     ensemble.member(victim).wipe()?;
@@ -101,7 +101,7 @@ async fn wiped_leader_resyncs() -> TestResult {
 async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     let victim = kill_follower(&mut ensemble)?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     restart_and_sync(&mut ensemble, victim)?;
     let leader = ensemble.wait_for_leader()?;
     assert!(ensemble.member(leader).log().contains("plan=Diff"), "{}", ensemble.log_tails());
@@ -112,13 +112,13 @@ async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     let victim = kill_follower(&mut ensemble)?;
     let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != victim).collect();
     let mut fills = 0;
     // No snapshot starts while another is being written, so the number of snapshots depends on the machine's speed.
     while fills < 3 || others.iter().any(|id| files(&ensemble, *id, "snapshot.").map_or(0, |found| found.len()) < 6) {
-        fill(&client, BEYOND_DIFF_WINDOW).await?;
+        create_znodes(&client, BEYOND_DIFF_WINDOW).await?;
         fills += 1;
         assert!(fills < 100, "too few snapshots were written\n{}", ensemble.log_tails());
     }
@@ -139,12 +139,12 @@ async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_torn_log_catches_up() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
     let written_len = written_len(&log)?;
     File::options().write(true).open(&log)?.set_len(written_len - 7)?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     restart_and_sync(&mut ensemble, victim)?;
     assert_eq!(count(&client).await?, 100);
     Ok(())
@@ -153,7 +153,7 @@ async fn member_with_a_torn_log_catches_up() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
     let mut bytes = fs::read(&log)?;
@@ -170,7 +170,7 @@ async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
         log_output.contains(&name) && log_output.contains("byte "),
         "the error does not give the file and offset:\n{log_output}"
     );
-    fill(&client, 50).await?;
+    create_znodes(&client, 50).await?;
     // The operator's remedy: wipe the member and let it sync.
     ensemble.member(victim).wipe()?;
     restart_and_sync(&mut ensemble, victim)?;
@@ -180,26 +180,26 @@ async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_with_a_full_disk_exits_and_recovers() -> TestResult {
-    disk_full(1).await
+    check_full_disk(1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_with_a_full_disk_exits_and_recovers() -> TestResult {
-    disk_full(3).await
+    check_full_disk(3).await
 }
 
-async fn disk_full(victim: i64) -> TestResult {
-    // Declared before the ensemble so that it is dropped last: a file system in use cannot be unmounted.
-    let Some(disk) = SmallDisk::mount()? else { return Ok(()) };
+async fn check_full_disk(victim: i64) -> TestResult {
+    // Declare the tmpfs before the ensemble so that it is dropped last: a file system in use cannot be unmounted.
+    let Some(disk) = SmallTmpfs::mount()? else { return Ok(()) };
     // Disable the free-space check, as if another process filled the disk between two checks.
-    let mut ensemble = plan()?.set("minFreeDiskInKb", "0").prepare()?;
+    let mut ensemble = ensemble_builder()?.set("minFreeDiskInKb", "0").prepare()?;
     std::os::unix::fs::symlink(disk.0.path(), ensemble.member(victim).version_dir())?;
     fill_disk(&mut ensemble, &disk, victim).await
 }
 
-async fn fill_disk(ensemble: &mut Ensemble, disk: &SmallDisk, victim: i64) -> TestResult {
-    // With empty data directories, the running member with the highest id wins. Start only 1 and 3 at first, so that 1
-    // and 2 cannot form a quorum before 3 is up.
+async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i64) -> TestResult {
+    // With empty data directories, the running member with the highest id wins the election. Start only members 1 and 3
+    // at first, so that members 1 and 2 cannot form a quorum before member 3 is up.
     ensemble.start_members(&[1, 3])?;
     ensemble.wait_for_leader()?;
     ensemble.start_all()?;
@@ -225,7 +225,7 @@ async fn fill_disk(ensemble: &mut Ensemble, disk: &SmallDisk, victim: i64) -> Te
     assert!(log_output.contains("No space left on device") && log_output.contains("version-2"), "{log_output}");
     let others = ensemble.wait_for_leader()?;
     assert_ne!(others, victim);
-    fill(&client, 100).await?;
+    create_znodes(&client, 100).await?;
     disk.grow()?;
     restart_and_sync(ensemble, victim)?;
     let znode_count = count(&client).await?;
@@ -236,41 +236,41 @@ async fn fill_disk(ensemble: &mut Ensemble, disk: &SmallDisk, victim: i64) -> Te
     Ok(())
 }
 
-fn plan() -> TestResult<EnsembleBuilder> {
-    let menagerie = Software::menagerie()?;
-    let plan = EnsembleBuilder::three(&menagerie)?.set("snapCount", "300").set("preAllocSize", "64");
-    Ok(plan.set("autopurge.purgeInterval", "1").set("autopurge.snapRetainCount", "3"))
+fn ensemble_builder() -> TestResult<ProcessEnsembleBuilder> {
+    let menagerie = ServerSoftware::menagerie()?;
+    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("snapCount", "300").set("preAllocSize", "64");
+    Ok(builder.set("autopurge.purgeInterval", "1").set("autopurge.snapRetainCount", "3"))
 }
 
-async fn start_three() -> TestResult<(Ensemble, Client)> {
-    let plan = plan()?;
-    let ensemble = tokio::task::block_in_place(|| plan.start())?;
+async fn start_three() -> TestResult<(ProcessEnsemble, Client)> {
+    let builder = ensemble_builder()?;
+    let ensemble = tokio::task::block_in_place(|| builder.start())?;
     let client = connect(&ensemble).await?;
     Ok((ensemble, client))
 }
 
-async fn connect(ensemble: &Ensemble) -> TestResult<Client> {
+async fn connect(ensemble: &ProcessEnsemble) -> TestResult<Client> {
     let client = ensemble.connect().await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     Ok(client)
 }
 
 /// Kills a follower and returns its id.
-fn kill_follower(ensemble: &mut Ensemble) -> TestResult<i64> {
+fn kill_follower(ensemble: &mut ProcessEnsemble) -> TestResult<i64> {
     let victim = ensemble.follower()?;
     ensemble.member_mut(victim).kill9()?;
     Ok(victim)
 }
 
 /// Restarts the member and waits until all members have the same state.
-fn restart_and_sync(ensemble: &mut Ensemble, victim: i64) -> TestResult {
+fn restart_and_sync(ensemble: &mut ProcessEnsemble, victim: i64) -> TestResult {
     ensemble.rejoin(victim)?;
     ensemble.wait_until_consistent()?;
     Ok(())
 }
 
-/// Creates `znodes` znodes of 1 kB each, retrying after connection losses until that many exist in addition.
-async fn fill(client: &Client, znodes: usize) -> TestResult {
+/// Adds `znodes` children of 1 kB each to `/all`, and repeats any creates that a connection loss prevented.
+async fn create_znodes(client: &Client, znodes: usize) -> TestResult {
     let mut missing = znodes;
     let before = count(client).await?;
     while missing > 0 {
@@ -315,11 +315,11 @@ async fn count(client: &Client) -> TestResult<usize> {
 }
 
 /// Returns the member's data files whose names start with `prefix`, oldest first.
-fn files(ensemble: &Ensemble, id: i64, prefix: &str) -> std::io::Result<Vec<PathBuf>> {
+fn files(ensemble: &ProcessEnsemble, id: i64, prefix: &str) -> std::io::Result<Vec<PathBuf>> {
     offline::files(&ensemble.member(id).data_dir(), prefix)
 }
 
-fn newest_log(ensemble: &Ensemble, id: i64) -> TestResult<PathBuf> {
+fn newest_log(ensemble: &ProcessEnsemble, id: i64) -> TestResult<PathBuf> {
     files(ensemble, id, "log.")?.pop().ok_or_else(|| "the member has no transaction log".into())
 }
 
@@ -335,19 +335,19 @@ fn mount(arguments: &[&str], at: &Path) -> TestResult {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
 }
 
-/// A mounted tmpfs of 1 MiB.
-struct SmallDisk(tempfile::TempDir);
+/// A mounted tmpfs of 1 MiB, which is unmounted on drop.
+struct SmallTmpfs(tempfile::TempDir);
 
-impl SmallDisk {
+impl SmallTmpfs {
     /// Mounts the file system. If mounting is not permitted, reports the test as skipped and returns `None`.
     fn mount() -> TestResult<Option<Self>> {
-        let disk = SmallDisk(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
+        let disk = SmallTmpfs(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
         let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], disk.0.path());
         // `grow` remounts later, so check now that remounting is permitted too.
-        let Err(why) = mounted.and_then(|()| mount(&["-o", "remount,size=1m"], disk.0.path())) else {
+        let Err(error) = mounted.and_then(|()| mount(&["-o", "remount,size=1m"], disk.0.path())) else {
             return Ok(Some(disk));
         };
-        Ok(requirement::skip_or_fail("mount", &format!("cannot mount a tmpfs: {why}")).map(|()| None)?)
+        Ok(requirement::skip_or_fail("mount", &format!("cannot mount a tmpfs: {error}")).map(|()| None)?)
     }
 
     fn grow(&self) -> TestResult {
@@ -355,7 +355,7 @@ impl SmallDisk {
     }
 }
 
-impl Drop for SmallDisk {
+impl Drop for SmallTmpfs {
     fn drop(&mut self) {
         // An unmount failure cannot be handled here.
         let _ = Command::new("umount").arg(self.0.path()).output();

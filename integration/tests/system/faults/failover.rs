@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::failover::FailoverTest;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_loses_no_writes_when_the_leader_is_killed() -> TestResult {
-    fail_over(&Software::menagerie()?, 3).await
+    fail_over(&ServerSoftware::menagerie()?, 3).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_loses_no_writes_when_the_leader_is_killed() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     fail_over(&zookeeper, 2).await
 }
 
-async fn fail_over(software: &Software, rounds: u64) -> TestResult {
+async fn fail_over(software: &ServerSoftware, rounds: u64) -> TestResult {
     let mut failover = FailoverTest::start(software).await?;
     for round in 0..rounds {
         let outcome = failover.round(Duration::from_millis(50 + round * 130)).await?;

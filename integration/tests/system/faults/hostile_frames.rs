@@ -5,10 +5,10 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::PathRequest;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::raw::RawConnection;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
-/// Inputs that must make a server close the connection, whether they replace the connect request or follow it.
+/// Labelled inputs that must make a server close the connection, whether they replace the connect request or follow it.
 const HOSTILE_INPUTS: &[(&str, &[u8])] = &[
     ("a negative length", &[0xff, 0xff, 0xff, 0xfe]),
     ("the smallest length", &[0x80, 0, 0, 0]),
@@ -28,19 +28,19 @@ const MALFORMED_CONNECT: &[u8] = &[
 
 #[test]
 fn menagerie_closes_only_connections_that_send_hostile_frames() -> TestResult {
-    let server = Server::start(Software::menagerie()?)?;
-    hostile_frames(&server)
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    check_hostile_frames(&server)
 }
 
 #[test]
 fn zookeeper_closes_only_connections_that_send_hostile_frames() -> TestResult {
-    let Some(software) = Software::zookeeper()? else { return Ok(()) };
-    hostile_frames(&Server::start(software)?)
+    let Some(software) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    check_hostile_frames(&ServerProcess::start(software)?)
 }
 
 #[test]
 fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
-    let server = Server::start(Software::menagerie()?)?;
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     for (label, bytes) in HOSTILE_INPUTS {
         let mut hostile = RawConnection::with_session(server.port(), 10_000)?;
         let port = hostile.stream().local_addr()?.port();
@@ -55,7 +55,7 @@ fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
     Ok(())
 }
 
-fn hostile_frames(server: &Server) -> TestResult {
+fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     let mut healthy = RawConnection::open(server.port())?;
     let session = healthy.open_session(10_000)?;
     assert_ne!(session.session_id, 0);

@@ -11,26 +11,26 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::proto::CreateRequest;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_integration::harness::raw::{RawConnection, create_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::harness::writer::{Writer, Writers, expect_no_violations};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::writer::{VerifyingWriter, WriterGroup, expect_no_violations};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::time::{Instant, sleep};
 
 const WRITERS: usize = 4;
-/// `snapCount` is low so that the server rolls logs and takes snapshots during the test.
+/// Server settings. `snapCount` is low so that the server rolls logs and takes snapshots during the test.
 const SETTINGS: &[(&str, &str)] =
     &[("snapCount", "700"), ("maxSessionTimeout", "60000"), ("minSessionTimeout", "1000")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_keeps_every_acknowledged_write() -> TestResult {
     let rounds = std::env::var("MENAGERIE_ROUNDS").map_or(Ok(20), |rounds| rounds.parse())?;
-    kill9(Software::menagerie()?, rounds).await
+    kill9(ServerSoftware::menagerie()?, rounds).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_keeps_every_acknowledged_write() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     kill9(zookeeper, 2).await
 }
 
@@ -38,8 +38,8 @@ async fn zookeeper_keeps_every_acknowledged_write() -> TestResult {
 /// and all must be found.
 #[tokio::test(flavor = "multi_thread")]
 async fn checker_detects_planted_violations() -> TestResult {
-    let server = Server::start_with(Software::menagerie()?, SETTINGS)?;
-    let mut writer = Writer::connect(&server.connect_string(), "w").await?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
+    let mut writer = VerifyingWriter::connect(&server.connect_string(), "w").await?;
     let intruder = Client::connect(server.connect_string()).await?;
     writer.begin_round(0).await?;
     let stop = AtomicBool::new(false);
@@ -65,10 +65,10 @@ async fn checker_detects_planted_violations() -> TestResult {
     Ok(())
 }
 
-async fn kill9(software: Software, rounds: usize) -> TestResult {
-    let mut server = Server::start_with(software, SETTINGS)?;
+async fn kill9(software: ServerSoftware, rounds: usize) -> TestResult {
+    let mut server = ServerProcess::start_with(software, SETTINGS)?;
     let hosts = server.connect_string();
-    let mut writers = Writers::connect(&hosts, WRITERS).await?;
+    let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
     let reader = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
     reader.create("/sessions", "", CreateMode::Persistent).await?;
 
@@ -104,8 +104,8 @@ async fn counter_version(reader: &Client) -> TestResult<i32> {
     Ok(reader.get_data("/writer-0/counter").await?.1.version)
 }
 
-/// Waits until the first writer has set its counter twice more than `before`. The writer sends the second set only
-/// after its first batch was acknowledged.
+/// Waits until the version of the first writer's counter znode is at least `before + 2`. This proves that a batch of
+/// writes was acknowledged, because the writer sends its second update only after that.
 async fn wait_for_load(reader: &Client, before: i32) -> TestResult {
     let deadline = Instant::now() + Duration::from_mins(1);
     while counter_version(reader).await? < before + 2 {

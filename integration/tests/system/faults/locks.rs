@@ -7,31 +7,31 @@ use std::time::{Duration, Instant};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
 const PROCESSES: usize = 8;
 const ROUNDS: usize = 50;
 
 #[test]
 fn lock_excludes_other_processes_on_menagerie() -> TestResult {
-    count_under_lock(Software::menagerie()?)
+    count_under_lock(ServerSoftware::menagerie()?)
 }
 
 #[test]
 fn lock_excludes_other_processes_on_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     count_under_lock(zookeeper)
 }
 
 #[test]
 fn killed_holder_releases_the_lock_on_menagerie() -> TestResult {
-    kill_holder(Software::menagerie()?)
+    kill_holder(ServerSoftware::menagerie()?)
 }
 
 #[test]
 fn killed_holder_releases_the_lock_on_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     kill_holder(zookeeper)
 }
 
@@ -39,8 +39,8 @@ fn worker() -> Command {
     Command::new(env!("CARGO_BIN_EXE_harness"))
 }
 
-fn count_under_lock(software: Software) -> TestResult {
-    let server = Server::start(software)?;
+fn count_under_lock(software: ServerSoftware) -> TestResult {
+    let server = ServerProcess::start(software)?;
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("number");
     fs::write(&file, "0")?;
@@ -59,8 +59,8 @@ fn count_under_lock(software: Software) -> TestResult {
     Ok(())
 }
 
-fn kill_holder(software: Software) -> TestResult {
-    let server = Server::start(software)?;
+fn kill_holder(software: ServerSoftware) -> TestResult {
+    let server = ServerProcess::start(software)?;
     let hosts = server.connect_string();
     let hold = || {
         let mut command = worker();

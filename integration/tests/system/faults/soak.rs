@@ -11,7 +11,7 @@ use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
 use menagerie_integration::faults::soak::plant::PlantedViolation;
 use menagerie_integration::faults::soak::report::SoakReport;
-use menagerie_integration::faults::soak::timeline::Timeline;
+use menagerie_integration::faults::soak::timeline::LatencyTimeline;
 use menagerie_integration::sim::service::{ServiceOptions, ServiceWorld};
 use menagerie_integration::{TestResult, scenarios};
 
@@ -22,8 +22,8 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
     world.run().map_err(|violation| format!("{violation:?}"))?;
     let correct = SoakHistory { service: world.history(), recipes: handover()? };
     assert_eq!(correct.check().violations, [""; 0]);
-    for plant in PlantedViolation::value_variants() {
-        let rule = match plant {
+    for planted in PlantedViolation::value_variants() {
+        let rule = match planted {
             PlantedViolation::LostWrite => "acknowledged writes are durable",
             PlantedViolation::ReorderedWrite => "writes are linearizable",
             PlantedViolation::StaleRead => "reads match the state at their zxid",
@@ -32,16 +32,16 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
             PlantedViolation::TwoHolders => "long-lock: 2 of 1 are held",
         };
         let mut record = correct.clone();
-        assert!(plant.apply(&mut record).is_some(), "cannot plant {plant:?} in this history");
+        assert!(planted.apply(&mut record).is_some(), "cannot plant {planted:?} in this history");
         let found = record.check().violations;
-        assert!(matches!(&found[..], [only] if only.starts_with(rule)), "{plant:?}: {found:?}");
+        assert!(matches!(&found[..], [only] if only.starts_with(rule)), "{planted:?}: {found:?}");
     }
     Ok(())
 }
 
 #[test]
 fn stall_permits_overlapping_holders_but_not_a_stale_token() -> TestResult {
-    let mut record = SoakHistory { service: check::History::default(), recipes: handover()? };
+    let mut record = SoakHistory { service: check::ServiceHistory::default(), recipes: handover()? };
     PlantedViolation::TwoHolders.apply(&mut record).ok_or("cannot plant a second holder in this history")?;
     record.record_stall(&(-10_000_000_000..0));
     assert_eq!(record.check().violations, [""; 0]);
@@ -54,7 +54,8 @@ fn stall_permits_overlapping_holders_but_not_a_stale_token() -> TestResult {
 fn report_lists_latencies_gaps_violations_and_ineffective_faults() {
     let verdict = SoakVerdict { passed: Vec::new(), violations: vec!["two holders".to_owned()] };
     let (length, incidents) = (Duration::from_mins(1), vec![kill_at(1)]);
-    let report = SoakReport { length, notes: Vec::new(), incidents, timeline: timeline(), verdict }.to_string();
+    let report =
+        SoakReport { length, notes: Vec::new(), fault_records: incidents, timeline: timeline(), verdict }.to_string();
     for expected in [
         "**VIOLATION in 1:00 minutes",
         "two holders",
@@ -76,13 +77,13 @@ fn chart_marks_each_fault_in_its_row() {
 }
 
 /// Returns a history in which one client releases a lock and another acquires it.
-fn handover() -> TestResult<scenarios::check::History> {
+fn handover() -> TestResult<scenarios::check::RecipeHistory> {
     let lines = ["10 a long-lock held 1 7 1 900", "20 a long-lock ended 1 20", "30 b long-lock held 2 8 1 900"];
-    Ok(scenarios::check::History { lines: lines.into_iter().map(str::parse).collect::<Result<_, _>>()? })
+    Ok(scenarios::check::RecipeHistory { lines: lines.into_iter().map(str::parse).collect::<Result<_, _>>()? })
 }
 
 /// Returns a timeline of four writes, one of which gets no reply.
-fn timeline() -> Timeline {
+fn timeline() -> LatencyTimeline {
     let times_ms = [(0, Some(10)), (1_980, Some(2_000)), (3_000, None), (6_000, Some(6_500))];
     let mut log = ClientLog::default();
     for ((sent, answered), xid) in times_ms.into_iter().zip(1..) {
@@ -91,7 +92,7 @@ fn timeline() -> Timeline {
         let reply = ClientEvent::Response { xid, zxid: Zxid::ZERO, response: ClientResponse::Done };
         log.entries.extend(answered.map(|ms| ClientLogEntry { at: ms * 1_000, event: reply }));
     }
-    Timeline::from_logs(&[log])
+    LatencyTimeline::from_logs(&[log])
 }
 
 fn kill_at(second: u64) -> FaultRecord {

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, EventKind, Reconfig, State};
+use menagerie_core::client::{Client, EventKind, ReconfigBuilder, State};
 use menagerie_core::wire::{CreateMode, ErrorCode, digest_id};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder};
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::software::ServerSoftware;
 
-/// Timeout for the whole test, generous enough for any machine.
+/// Timeout for the whole test, generous enough for a slow machine.
 const TEST_TIMEOUT: Duration = Duration::from_mins(5);
 
 const SETTINGS: [(&str, &str); 6] = [
@@ -23,13 +23,14 @@ const SETTINGS: [(&str, &str); 6] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_moves_from_read_only_to_read_write_and_reconfigures_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let plan = EnsembleBuilder::three(&zookeeper)?.dynamic().set_all(&SETTINGS);
-    let mut ensemble = plan.set("DigestAuthenticationProvider.superDigest", &digest_id("super:secret")).prepare()?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let ensemble_builder = ProcessEnsembleBuilder::three(&zookeeper)?.dynamic().set_all(&SETTINGS);
+    let mut ensemble =
+        ensemble_builder.set("DigestAuthenticationProvider.superDigest", &digest_id("super:secret")).prepare()?;
     tokio::time::timeout(TEST_TIMEOUT, scenario(&mut ensemble)).await?
 }
 
-async fn scenario(ensemble: &mut Ensemble) -> TestResult {
+async fn scenario(ensemble: &mut ProcessEnsemble) -> TestResult {
     ensemble.member_mut(1).start()?;
     ensemble.wait("server 1 is not read-only", |it| {
         it.member(1).four_letter_word("isro").ok().filter(|answer| answer == "ro")
@@ -60,7 +61,7 @@ async fn scenario(ensemble: &mut Ensemble) -> TestResult {
     assert_eq!(members.participant_count(), 3);
     let clients: Vec<u16> = members.members.values().filter_map(|member| Some(member.client.as_ref()?.port)).collect();
     assert_eq!(clients, ensemble.members().iter().map(|member| member.spec().client).collect::<Vec<_>>());
-    let change = Reconfig::incremental().leave(3);
+    let change = ReconfigBuilder::incremental().leave(3);
     let refused = app.reconfigure(&change).await;
     assert_eq!(refused.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
     client.add_auth("digest", "super:secret").await?;
@@ -71,7 +72,7 @@ async fn scenario(ensemble: &mut Ensemble) -> TestResult {
     assert!(fewer.version > members.version && changed.mzxid > stat.mzxid);
     let event = watch.changed().await;
     assert_eq!((event.kind, event.path.as_str()), (EventKind::NodeDataChanged, "/zookeeper/config"));
-    let (again, _) = app.reconfigure(&Reconfig::whole(members)).await?;
+    let (again, _) = app.reconfigure(&ReconfigBuilder::whole(members)).await?;
     assert_eq!(again.members.len(), 3);
     client.close().await?;
     Ok(())

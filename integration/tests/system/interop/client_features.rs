@@ -4,34 +4,34 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{
-    AddWatchMode, Client, CreateOptions, Ensemble, EventKind, MultiOutcome, MultiReadOutcome, Reconfig,
+    AddWatchMode, Client, CreateOptions, EnsembleConfig, EventKind, MultiOutcome, MultiReadOutcome, ReconfigBuilder,
     SessionCredentials, State, Version,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms, Zxid};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::four_letter;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
-/// Session timeout, longer than a server restart takes on any machine.
+/// Session timeout, longer than a server restart takes even on a slow machine.
 const SESSION_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for a whole test, so that a watch that never fires fails the test instead of hanging it.
 const TEST_TIMEOUT: Duration = Duration::from_mins(5);
 const SETTINGS: &[(&str, &str)] = &[("maxSessionTimeout", "120000")];
 
-/// Defines two tests for each body: one against Menagerie and one against ZooKeeper.
+/// Defines two tests for each test function `$body`: one against Menagerie and one against ZooKeeper.
 macro_rules! against_both {
     ($($menagerie:ident $zookeeper:ident $body:ident)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $menagerie() -> TestResult {
-            let server = Server::start_with(Software::menagerie()?, SETTINGS)?;
+            let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
             tokio::time::timeout(TEST_TIMEOUT, $body(server)).await?
         }
 
         #[tokio::test(flavor = "multi_thread")]
         async fn $zookeeper() -> TestResult {
-            let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-            let server = Server::start_with(zookeeper, SETTINGS)?;
+            let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+            let server = ServerProcess::start_with(zookeeper, SETTINGS)?;
             tokio::time::timeout(TEST_TIMEOUT, $body(server)).await?
         }
     )*};
@@ -43,15 +43,15 @@ against_both! {
     persistent_watches_report_resync_on_menagerie persistent_watches_report_resync_on_zookeeper watches
     session_can_be_resumed_on_menagerie session_can_be_resumed_on_zookeeper resumption
     close_during_an_outage_reaches_menagerie close_during_an_outage_reaches_zookeeper close_during_outage
-    multi_and_reconfig_results_on_menagerie multi_and_reconfig_results_on_zookeeper outcomes
+    multi_and_reconfig_results_on_menagerie multi_and_reconfig_results_on_zookeeper multi_and_reconfig_results
 }
 
-async fn connect(server: &Server, chroot: &str) -> TestResult<Client> {
+async fn connect(server: &ServerProcess, chroot: &str) -> TestResult<Client> {
     let hosts = server.connect_string() + chroot;
     Ok(Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?)
 }
 
-fn restart(server: &mut Server) -> TestResult {
+fn restart(server: &mut ServerProcess) -> TestResult {
     tokio::task::block_in_place(|| {
         server.kill()?;
         server.start_again()
@@ -59,7 +59,7 @@ fn restart(server: &mut Server) -> TestResult {
     Ok(())
 }
 
-async fn chroot(mut server: Server) -> TestResult {
+async fn chroot(mut server: ServerProcess) -> TestResult {
     let root_client = connect(&server, "").await?;
     root_client.create("/app", "", CreateMode::Persistent).await?;
     root_client.create("/apple", "", CreateMode::Persistent).await?;
@@ -113,7 +113,7 @@ async fn chroot(mut server: Server) -> TestResult {
     Ok(())
 }
 
-async fn credentials(mut server: Server) -> TestResult {
+async fn credentials(mut server: ServerProcess) -> TestResult {
     let owner = connect(&server, "").await?;
     owner.add_auth("digest", "bob:secret").await?;
     let acl = CreateOptions::default().acl(Acl::creator_all());
@@ -144,7 +144,7 @@ async fn credentials(mut server: Server) -> TestResult {
     Ok(())
 }
 
-async fn watches(mut server: Server) -> TestResult {
+async fn watches(mut server: ServerProcess) -> TestResult {
     let client = connect(&server, "").await?;
     client.create("/a", "", CreateMode::Persistent).await?;
     let mut node = client.watch("/a", AddWatchMode::Persistent).await?;
@@ -184,7 +184,7 @@ fn abandoned_session(hosts: &str) -> TestResult<SessionCredentials> {
     })
 }
 
-async fn resumption(server: Server) -> TestResult {
+async fn resumption(server: ServerProcess) -> TestResult {
     let hosts = server.connect_string();
     let saved = tokio::task::block_in_place(|| abandoned_session(&hosts))?;
     assert!(saved.last_zxid > Zxid::ZERO);
@@ -211,7 +211,7 @@ async fn resumption(server: Server) -> TestResult {
     Ok(())
 }
 
-async fn close_during_outage(mut server: Server) -> TestResult {
+async fn close_during_outage(mut server: ServerProcess) -> TestResult {
     let client = connect(&server, "").await?;
     client.create("/here", "", CreateMode::Ephemeral).await?;
     let began = Instant::now();
@@ -235,7 +235,7 @@ async fn close_during_outage(mut server: Server) -> TestResult {
     Ok(())
 }
 
-async fn outcomes(server: Server) -> TestResult {
+async fn multi_and_reconfig_results(server: ServerProcess) -> TestResult {
     let client = connect(&server, "").await?;
     client.create("/a", "", CreateMode::Persistent).await?;
     let failed = client.multi().set_data("/a", "x", 0).delete("/none", -1).check("/a", 7).commit().await;
@@ -248,9 +248,9 @@ async fn outcomes(server: Server) -> TestResult {
 
     let app = client.chroot("/a")?;
     let (members, _, watch) = app.config_and_watch().await?;
-    assert_eq!((members, app.config().await?.0), (Ensemble::default(), Ensemble::default()));
+    assert_eq!((members, app.config().await?.0), (EnsembleConfig::default(), EnsembleConfig::default()));
     drop(watch);
-    let refused = client.reconfigure(&Reconfig::incremental().leave(3)).await;
+    let refused = client.reconfigure(&ReconfigBuilder::incremental().leave(3)).await;
     assert_eq!(refused.err().and_then(|error| error.code()), Some(ErrorCode::ReconfigDisabled));
     let acl = vec![Acl { perms: Perms::ALL, id: Id::new("nonsense", "x") }];
     let invalid = client.set_acl("/a", acl, Version::Any).await;

@@ -6,19 +6,19 @@ use std::{fs, thread};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::ProbeScript;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
 const NODES: usize = 300;
 
 #[test]
 fn each_server_starts_from_the_others_compressed_snapshot() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let menagerie = Software::menagerie()?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let menagerie = ServerSoftware::menagerie()?;
     for method in ["gz", "snappy"] {
         for (first, second) in [(zookeeper.clone(), menagerie.clone()), (menagerie.clone(), zookeeper.clone())] {
             let settings = [("snapshot.compression.method", method), ("snapCount", "100")];
-            let mut server = Server::start_with(first, &settings)?;
+            let mut server = ServerProcess::start_with(first, &settings)?;
             let mut steps = ProbeScript::new(&server)?;
             for number in 0..NODES {
                 steps.create(&format!("/{number}"), "some data that is worth compressing, some data that is")?;
@@ -41,7 +41,7 @@ fn each_server_starts_from_the_others_compressed_snapshot() -> TestResult {
 
 /// Waits for a complete snapshot with a non-zero zxid and returns that zxid. Killing the server earlier would leave the
 /// snapshot half-written.
-fn wait_for_snapshot(server: &Server, method: &str) -> TestResult<i64> {
+fn wait_for_snapshot(server: &ServerProcess, method: &str) -> TestResult<i64> {
     let deadline = Instant::now() + Duration::from_mins(1);
     let (mut newest, mut length) = (0, 0);
     while Instant::now() < deadline {
@@ -61,7 +61,7 @@ fn wait_for_snapshot(server: &Server, method: &str) -> TestResult<i64> {
 }
 
 /// Returns the zxid and file length of each snapshot compressed with `method`.
-fn snapshots(server: &Server, method: &str) -> TestResult<Vec<(i64, u64)>> {
+fn snapshots(server: &ServerProcess, method: &str) -> TestResult<Vec<(i64, u64)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(server.data_dir().join("version-2"))? {
         let entry = entry?;
@@ -76,7 +76,7 @@ fn snapshots(server: &Server, method: &str) -> TestResult<Vec<(i64, u64)>> {
 
 /// Deletes all other snapshots and the logs that the snapshot `newest` does not need, so that recovery has to read that
 /// snapshot.
-fn purge_all_but(server: &Server, newest: i64) -> TestResult {
+fn purge_all_but(server: &ServerProcess, newest: i64) -> TestResult {
     let folder = server.data_dir().join("version-2");
     let mut logs = Vec::new();
     for entry in fs::read_dir(&folder)? {

@@ -1,6 +1,6 @@
-//! Checks the book's claims about recipes shared with Java programs that use Curator 5.4.0. Each side performs
-//! operations and the other must observe them. Contention and killed processes are covered by the `curator_recipes`
-//! tests.
+//! Checks the book's claims about recipes shared with Java programs that use Curator 5.4.0. Curator and Menagerie each
+//! perform operations that the other library must observe. Contention and killed processes are covered by the
+//! `curator_recipes` tests.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -9,15 +9,15 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::Client;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::interop::frameworks::Curator;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::frameworks::CuratorInstall;
 use menagerie_integration::{LONG_SESSION, TestResult};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::election::ElectionProfile;
-use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
-use menagerie_recipes::queue::Layout;
-use menagerie_recipes::{Barrier, Counter, DoubleBarrier, Election, Group, Lock, Queue, Shared, counter};
+use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
+use menagerie_recipes::queue::QueueLayout;
+use menagerie_recipes::{Barrier, Counter, DoubleBarrier, Election, Group, Lock, Queue, SharedValue, counter};
 use tokio::task::block_in_place;
 
 /// A Menagerie server with two clients: a Java process that runs Curator commands from its stdin, and a Menagerie
@@ -25,15 +25,15 @@ use tokio::task::block_in_place;
 struct CuratorFixture {
     client: Client,
     java: InteractiveProcess,
-    _server: Server,
+    _server: ServerProcess,
 }
 
 impl CuratorFixture {
     /// Starts the server and both clients. Returns `None` if Curator is not installed.
     async fn start() -> TestResult<Option<Self>> {
-        let Some(curator) = Curator::find()? else { return Ok(None) };
+        let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
         let settings = [("maxSessionTimeout", "600000"), ("extendedTypesEnabled", "true")];
-        let server = Server::start_with(Software::menagerie()?, &settings)?;
+        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
         let mut command = curator.interactive_peer()?;
         command.arg(server.connect_string());
         let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
@@ -80,7 +80,8 @@ async fn barriers_block_both_sides() -> TestResult {
     assert!(barrier.lift().await?);
     assert_eq!(fixture.result("wait /barrier")?, "done");
 
-    // Both sides enter and leave. The recipe's own tests show that `DoubleBarrier` waits for the other participants.
+    // Curator and Menagerie both enter and leave the double barrier. The recipe's own tests show that `DoubleBarrier`
+    // waits for the other participants.
     fixture.begin("enter /step 2")?;
     let inside = DoubleBarrier::enter("/step", 2).on(&fixture.client).await?;
     assert_eq!(fixture.result("enter /step")?, "done");
@@ -96,7 +97,7 @@ async fn group_members_and_ttl_znodes_are_compatible() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
     let group = Group::at("/group").on(&fixture.client);
     assert_eq!(fixture.run("join /group java idle")?, "done");
-    let me = group.join("rust").payload("busy").await?;
+    let member = group.join("rust").payload("busy").await?;
     assert_eq!(fixture.run("members /group 2")?, "{java=idle, rust=busy}");
     let mut members = group.members().await?;
     let mut seen = BTreeMap::new();
@@ -105,21 +106,22 @@ async fn group_members_and_ttl_znodes_are_compatible() -> TestResult {
         seen = now.iter().map(|peer| (peer.id.clone(), peer.payload.clone())).collect();
     }
     assert_eq!(seen, BTreeMap::from([("java".into(), "idle".into()), ("rust".into(), "busy".into())]));
-    me.leave().await?;
+    member.leave().await?;
     assert_eq!(fixture.run("members /group 1")?, "{java=idle}");
     assert_eq!(fixture.run("part /group")?, "done");
     while !members.next().await.ok_or("the stream has ended")?.is_empty() {}
 
-    // Both libraries use the same layout for a TTL znode. Curator creates the child at its first refresh, after half
-    // the TTL.
+    // Both libraries use the same layout for a TTL znode. Curator creates the `touch` child at its first refresh, after
+    // half the TTL.
     assert_eq!(fixture.run("keep /theirs 1000 x")?, "true");
-    let presence =
-        PersistentNode::start("/ours", NodeKind::Ttl(Duration::from_secs(1)), "x").on(&fixture.client).await?;
+    let node = PersistentNode::start("/ours", PersistentNodeKind::Ttl(Duration::from_secs(1)), "x")
+        .on(&fixture.client)
+        .await?;
     while fixture.client.exists("/theirs/touch").await?.is_none() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(znode_layout(&fixture.client, "/ours").await?, znode_layout(&fixture.client, "/theirs").await?);
-    presence.remove().await?;
+    node.remove().await?;
     fixture.client.close().await?;
     Ok(())
 }
@@ -180,10 +182,10 @@ async fn leader_selector_and_lock_revocation_are_compatible() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_values_and_counters_use_the_same_encoding() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
-    let motto = Shared::open_as(Text, "/motto", "brief".to_owned()).on(&fixture.client).await?;
+    let motto = SharedValue::open_as(Text, "/motto", "brief".to_owned()).on(&fixture.client).await?;
     assert_eq!(fixture.run("set /motto long")?, "brief");
     assert_eq!(motto.get().await?.value, "long");
-    let count = Counter::at("/count").on(&fixture.client).layout(counter::Layout::Int);
+    let count = Counter::at("/count").on(&fixture.client).layout(counter::CounterLayout::Int);
     count.add(-7).await?;
     assert_eq!(fixture.run("count /count 41")?, "-7");
     assert_eq!(count.add(1).await?.post, 42);
@@ -203,7 +205,7 @@ async fn queue_priorities_delays_and_ids_are_compatible() -> TestResult {
         TestResult::Ok(item)
     };
 
-    let urgent = queue("/urgent", Layout::CuratorPriority);
+    let urgent = queue("/urgent", QueueLayout::CuratorPriority);
     for round in ["theirs", "ours"] {
         fixture.run("put-priority /urgent third 7")?;
         urgent.put(&"first".to_owned()).priority(-3).await?;
@@ -218,7 +220,7 @@ async fn queue_priorities_delays_and_ids_are_compatible() -> TestResult {
         }
     }
 
-    let later = queue("/later", Layout::CuratorDelay);
+    let later = queue("/later", QueueLayout::CuratorDelay);
     let before = SystemTime::now();
     fixture.run("put-delay /later late 400")?;
     later.put(&"soon".to_owned()).delay(Duration::from_millis(200)).await?;
@@ -227,15 +229,15 @@ async fn queue_priorities_delays_and_ids_are_compatible() -> TestResult {
     later.put(&"ours".to_owned()).delay(Duration::from_millis(100)).await?;
     assert_eq!(fixture.run("take-delay /later 1")?, "ours");
 
-    let named = queue("/named", Layout::CuratorId);
+    let named = queue("/named", QueueLayout::CuratorId);
     fixture.run("put-id /named theirs a/1")?;
-    // This id has no slash, because both libraries store a slash as `_`.
+    // The next item's id has no slash, because both libraries store a slash as `_`.
     named.put(&"ours".to_owned()).id("b-2").await?;
     assert_eq!(fixture.run("remove-id /named b-2")?, "1");
     assert_eq!(named.remove("a/1").await?, 1);
     assert!(named.is_empty().await?);
 
-    let simple = queue("/simple", Layout::ZooKeeper);
+    let simple = queue("/simple", QueueLayout::ZooKeeper);
     assert_eq!(fixture.run("offer /simple theirs")?, "true");
     assert_eq!(take(&simple).await?, "theirs");
     simple.put(&"ours".to_owned()).await?;

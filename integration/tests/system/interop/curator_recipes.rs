@@ -13,41 +13,43 @@ use std::path::Path;
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::invariants::{self, JournalHold};
 use menagerie_integration::interop::frameworks::journal::{JournalEvent, JournalLine};
-use menagerie_integration::interop::frameworks::peers::PeerGroup;
-use menagerie_integration::interop::frameworks::{Curator, registry};
+use menagerie_integration::interop::frameworks::peers::RecipePeerGroup;
+use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
 use menagerie_recipes::Counter;
 
 /// Number of permits that the Curator and Menagerie processes configure for their semaphore.
 const PERMITS: usize = 2;
 
-/// The length of a contention run.
+/// The number of handovers and process kills in a contention run.
 #[derive(Clone, Copy)]
-struct RunLength {
+struct ContentionConfig {
     /// Required number of handovers between a Curator process and a Menagerie process.
     handovers: usize,
-    /// Number of processes to kill. The first half are killed while holding, the rest at an arbitrary moment.
+    /// Number of processes to kill. The first half are killed while they hold the recipe, the rest at an arbitrary
+    /// moment.
     kills: usize,
     /// Number of processes killed back to back.
     kills_per_batch: usize,
 }
 
-impl RunLength {
-    /// Kills one process of each library, the first of them while it holds.
-    const BRIEF: RunLength = RunLength { handovers: 20, kills: 2, kills_per_batch: 2 };
+impl ContentionConfig {
+    /// A short run, which kills a Curator process while it holds the recipe and then a Menagerie process.
+    const SHORT: ContentionConfig = ContentionConfig { handovers: 20, kills: 2, kills_per_batch: 2 };
 
-    /// Returns the length of a long run, which kills each process once while it holds and once at an arbitrary moment.
-    fn long() -> TestResult<RunLength> {
+    /// Returns the settings of a long run, which kills each process once while it holds the recipe and once at an
+    /// arbitrary moment.
+    fn long() -> TestResult<ContentionConfig> {
         let handovers = std::env::var("MENAGERIE_HANDOVERS").map_or(Ok(60), |number| number.parse())?;
-        Ok(RunLength { handovers, kills: 8, kills_per_batch: 1 })
+        Ok(ContentionConfig { handovers, kills: 8, kills_per_batch: 1 })
     }
 }
 
-async fn lock(length: RunLength) -> TestResult {
-    let Some(run) = contend("lock", length, invariants::handovers, |_| true).await? else { return Ok(()) };
+async fn lock(config: ContentionConfig) -> TestResult {
+    let Some(run) = contend("lock", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |_| false)?;
     run.check_holders(|held| held.len() <= 1)?;
     let client = Client::connect(&run.hosts).await?;
@@ -58,27 +60,27 @@ async fn lock(length: RunLength) -> TestResult {
     Ok(())
 }
 
-async fn rw_lock(length: RunLength) -> TestResult {
-    let Some(run) = contend("rw", length, invariants::handovers, |_| true).await? else { return Ok(()) };
+async fn rw_lock(config: ContentionConfig) -> TestResult {
+    let Some(run) = contend("rw", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |mode| mode == "read")?;
     run.check_holders(|held| held.len() <= 1 || held.iter().all(|holding| holding.subject == "read"))
 }
 
-async fn semaphore(length: RunLength) -> TestResult {
-    let Some(run) = contend("semaphore", length, invariants::handovers, |_| true).await? else { return Ok(()) };
+async fn semaphore(config: ContentionConfig) -> TestResult {
+    let Some(run) = contend("semaphore", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     // An unparsable permit count must fail the check.
     let permits = |holding: &JournalHold| holding.subject.parse().unwrap_or(PERMITS + 1);
     run.check_holders(|held| held.iter().map(permits).sum::<usize>() <= PERMITS)
 }
 
-async fn election(length: RunLength) -> TestResult {
-    let Some(run) = contend("election", length, invariants::handovers, |_| true).await? else { return Ok(()) };
+async fn election(config: ContentionConfig) -> TestResult {
+    let Some(run) = contend("election", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     invariants::check_tokens(&run.lines, |_| false)?;
     run.check_holders(|held| held.len() <= 1)
 }
 
-async fn queue(length: RunLength) -> TestResult {
-    let Some(run) = contend("queue", length, invariants::cross_deliveries, |_| true).await? else { return Ok(()) };
+async fn queue(config: ContentionConfig) -> TestResult {
+    let Some(run) = contend("queue", config, invariants::cross_deliveries, |_| true).await? else { return Ok(()) };
     // Several items may be held at once, but each by only one process.
     run.check_holders(|held| {
         held.split_last().is_none_or(|(last, rest)| rest.iter().all(|one| one.subject != last.subject))
@@ -88,9 +90,9 @@ async fn queue(length: RunLength) -> TestResult {
     Ok(())
 }
 
-async fn discovery(length: RunLength) -> TestResult {
+async fn discovery(config: ContentionConfig) -> TestResult {
     let settled = registry::dead_instances_are_gone;
-    let Some(run) = contend("registry", length, invariants::cross_observations, settled).await? else { return Ok(()) };
+    let Some(run) = contend("registry", config, invariants::cross_observations, settled).await? else { return Ok(()) };
     run.check_holders(|_| true)?;
     let (generations, removals) = registry::check(&run.lines)?;
     println!("{generations} generations of instances; {removals} removals observed");
@@ -99,86 +101,93 @@ async fn discovery(length: RunLength) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_is_exclusive_and_counter_loses_no_increment() -> TestResult {
-    lock(RunLength::BRIEF).await
+    lock(ContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rw_lock_never_has_a_reader_and_a_writer() -> TestResult {
-    rw_lock(RunLength::BRIEF).await
+    rw_lock(ContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn semaphore_never_exceeds_its_permits() -> TestResult {
-    semaphore(RunLength::BRIEF).await
+    semaphore(ContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn election_has_one_leader_at_a_time() -> TestResult {
-    election(RunLength::BRIEF).await
+    election(ContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_loses_no_item_and_redelivers_none_after_ack() -> TestResult {
-    queue(RunLength::BRIEF).await
+    queue(ContentionConfig::SHORT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn discovery_lists_instances_until_they_unregister_or_die() -> TestResult {
-    discovery(RunLength::BRIEF).await
+    discovery(ContentionConfig::SHORT).await
 }
 
-/// Long versions of the tests above. `MENAGERIE_HANDOVERS` sets their length.
-mod at_length {
-    use super::{RunLength, TestResult};
+/// Long versions of the contention tests. `MENAGERIE_HANDOVERS` sets their number of handovers.
+mod long_runs {
+    use super::{ContentionConfig, TestResult};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn lock() -> TestResult {
-        super::lock(RunLength::long()?).await
+        super::lock(ContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn rw_lock() -> TestResult {
-        super::rw_lock(RunLength::long()?).await
+        super::rw_lock(ContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn semaphore() -> TestResult {
-        super::semaphore(RunLength::long()?).await
+        super::semaphore(ContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn election() -> TestResult {
-        super::election(RunLength::long()?).await
+        super::election(ContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn queue() -> TestResult {
-        super::queue(RunLength::long()?).await
+        super::queue(ContentionConfig::long()?).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "takes minutes, because it waits for each killed process's session to expire; run it with `just curator`"]
+    #[ignore = "takes minutes, because it waits for each killed process's session to expire; \
+                run it with `just curator`"]
     async fn discovery() -> TestResult {
-        super::discovery(RunLength::long()?).await
+        super::discovery(ContentionConfig::long()?).await
     }
 }
 
-/// Counts the handovers in a journal: all of them, and the ones between a Curator process and a Menagerie process.
-type CountHandovers = fn(&[JournalLine]) -> (usize, usize);
+/// A function that counts the handovers in a journal. It returns the total, and the number between a Curator process
+/// and a Menagerie process.
+type HandoverCountFn = fn(&[JournalLine]) -> (usize, usize);
 
 /// A finished contention run: its server and its journal.
 struct ContentionRun {
-    /// Keeps the server running.
-    _server: Option<Server>,
+    /// The server that the test started, if any. Dropping it would stop the server.
+    _server: Option<ServerProcess>,
     hosts: String,
     lines: Vec<JournalLine>,
-    handovers: CountHandovers,
-    length: RunLength,
+    handovers: HandoverCountFn,
+    config: ContentionConfig,
 }
 
 impl ContentionRun {
@@ -190,8 +199,8 @@ impl ContentionRun {
         println!(
             "{all} handovers, {crossing} between the libraries; {dead} killed, {died_holding} of them while holding"
         );
-        assert_eq!(dead, self.length.kills);
-        assert!(died_holding >= self.length.kills / 2, "{died_holding}");
+        assert_eq!(dead, self.config.kills);
+        assert!(died_holding >= self.config.kills / 2, "{died_holding}");
         Ok(())
     }
 }
@@ -200,33 +209,33 @@ impl ContentionRun {
 /// `has_settled`. Returns `None` if Curator is not installed.
 async fn contend(
     recipe: &'static str,
-    length: RunLength,
-    handovers: CountHandovers,
+    config: ContentionConfig,
+    handovers: HandoverCountFn,
     has_settled: fn(&[JournalLine]) -> bool,
 ) -> TestResult<Option<ContentionRun>> {
-    let Some(curator) = Curator::find()? else { return Ok(None) };
+    let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
     let (server, hosts) = server().await?;
     let peer = Path::new(env!("CARGO_BIN_EXE_harness"));
-    let mut peers = PeerGroup::start(&curator, peer, recipe, hosts.clone())?;
+    let mut peers = RecipePeerGroup::start(&curator, peer, recipe, hosts.clone())?;
     peers.wait_for_all()?;
-    for first in (0..length.kills).step_by(length.kills_per_batch) {
-        let goal = length.handovers * (first + 1) / (length.kills + 1);
+    for first in (0..config.kills).step_by(config.kills_per_batch) {
+        let goal = config.handovers * (first + 1) / (config.kills + 1);
         peers.wait_until("enough handovers", |lines| handovers(lines).1 >= goal)?;
-        for kill in first..first + length.kills_per_batch {
-            peers.kill(kill % peers.size(), kill < length.kills / 2)?;
+        for kill in first..first + config.kills_per_batch {
+            peers.kill(kill % peers.size(), kill < config.kills / 2)?;
         }
         peers.wait_for_all()?;
     }
-    peers.wait_until("enough handovers", |lines| handovers(lines).1 >= length.handovers)?;
+    peers.wait_until("enough handovers", |lines| handovers(lines).1 >= config.handovers)?;
     peers.wait_until("the journal has settled", has_settled)?;
-    Ok(Some(ContentionRun { _server: server, hosts, lines: peers.finish()?, handovers, length }))
+    Ok(Some(ContentionRun { _server: server, hosts, lines: peers.finish()?, handovers, config }))
 }
 
 /// Starts a Menagerie server, or creates a fresh chroot on the server in `MENAGERIE_TEST_CONNECT`. Returns the started
 /// server, if any, and the connect string.
-async fn server() -> TestResult<(Option<Server>, String)> {
+async fn server() -> TestResult<(Option<ServerProcess>, String)> {
     let Ok(hosts) = std::env::var("MENAGERIE_TEST_CONNECT") else {
-        let server = Server::start_with(Software::menagerie()?, &[("maxSessionTimeout", "60000")])?;
+        let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "60000")])?;
         let hosts = server.connect_string();
         return Ok((Some(server), hosts));
     };

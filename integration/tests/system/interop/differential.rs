@@ -4,9 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::differential::compare::{self, Transcript};
-use menagerie_integration::interop::differential::step::{Script, StepAction};
+use menagerie_integration::interop::differential::step::{DifferentialScript, StepAction};
 use menagerie_integration::interop::differential::{intentional, parse, schema, transcript};
 use menagerie_integration::{TestResult, workspace};
 
@@ -16,7 +16,7 @@ const SCRIPTS: &str = "integration/tests/differential";
 fn menagerie_matches_the_recorded_zookeeper_replies() -> TestResult {
     each_script(|file, script| {
         let recorded = recorded(file, script)?;
-        let menagerie_transcript = compare::play(script, &[Software::menagerie()?])?.swap_remove(0);
+        let menagerie_transcript = compare::play(script, &[ServerSoftware::menagerie()?])?.swap_remove(0);
         // For steps that differ intentionally, the recording has Menagerie's replies as well as ZooKeeper's.
         check_equal(file, script, &recorded.menagerie, &menagerie_transcript, ["recorded", "menagerie"])
     })
@@ -24,9 +24,9 @@ fn menagerie_matches_the_recorded_zookeeper_replies() -> TestResult {
 
 #[test]
 fn menagerie_matches_a_live_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     each_script(|file, script| {
-        let softwares = [zookeeper.clone(), Software::menagerie()?];
+        let softwares = [zookeeper.clone(), ServerSoftware::menagerie()?];
         let [zookeeper_transcript, menagerie_transcript] =
             <[Transcript; 2]>::try_from(compare::play(script, &softwares)?).map_err(|_| "expected two transcripts")?;
         let recorded = recorded(file, script)?;
@@ -45,7 +45,7 @@ fn recordings_differ_in_exactly_the_marked_steps() -> TestResult {
 
 #[test]
 fn scripts_cover_every_operation_error_and_event() -> TestResult {
-    let (mut steps, mut ops, mut errors) = (0, Vec::new(), String::new());
+    let (mut steps, mut ops, mut expected_replies) = (0, Vec::new(), String::new());
     each_script(|file, script| {
         steps += script.steps.len();
         for step in &script.steps {
@@ -54,23 +54,23 @@ fn scripts_cover_every_operation_error_and_event() -> TestResult {
                 ops.push(request.op.spec.name);
             }
         }
-        errors += &workspace::read(file.with_extension("expected"))?;
+        expected_replies += &workspace::read(file.with_extension("expected"))?;
         Ok(())
     })?;
     assert!(steps >= 300, "{steps} steps");
     let unused: Vec<&str> = schema::OPS.iter().map(|spec| spec.name).filter(|name| !ops.contains(name)).collect();
     assert!(unused.is_empty(), "no step uses {unused:?}");
-    for error in ERRORS {
-        assert!(errors.contains(&format!("err={error}")), "no step ends in {error}");
+    for error in COVERED_ERRORS {
+        assert!(expected_replies.contains(&format!("err={error}")), "no step ends in {error}");
     }
     for event in ["NodeCreated", "NodeDeleted", "NodeDataChanged", "NodeChildrenChanged"] {
-        assert!(errors.contains(&format!("type={event}")), "no step causes {event}");
+        assert!(expected_replies.contains(&format!("type={event}")), "no step causes {event}");
     }
     Ok(())
 }
 
-/// Every error code that a standalone server can return.
-const ERRORS: &[&str] = &[
+/// The error codes that the scripts must provoke, each in at least one step.
+const COVERED_ERRORS: &[&str] = &[
     "RUNTIMEINCONSISTENCY",
     "MARSHALLINGERROR",
     "UNIMPLEMENTED",
@@ -125,12 +125,12 @@ fn book_lists_every_intentional_difference() -> TestResult {
 }
 
 /// Calls `test` with every script, and panics with all the errors at the end.
-fn each_script(mut test: impl FnMut(&Path, &Script) -> TestResult) -> TestResult {
+fn each_script(mut test: impl FnMut(&Path, &DifferentialScript) -> TestResult) -> TestResult {
     let mut failures = Vec::new();
     let files: Vec<PathBuf> = workspace::files(SCRIPTS, "steps")?;
     assert!(!files.is_empty());
     for file in files {
-        let script = parse::script(&workspace::read(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
+        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
         if let Err(error) = test(&file, &script) {
             failures.push(error.to_string());
         }
@@ -139,12 +139,18 @@ fn each_script(mut test: impl FnMut(&Path, &Script) -> TestResult) -> TestResult
     Ok(())
 }
 
-fn recorded(file: &Path, script: &Script) -> TestResult<transcript::RecordedTranscripts> {
+fn recorded(file: &Path, script: &DifferentialScript) -> TestResult<transcript::RecordedTranscripts> {
     let text = workspace::read(file.with_extension("expected"))?;
-    transcript::parse(script, &text).map_err(|why| format!("{}: {why}", file.display()).into())
+    transcript::parse(script, &text).map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
-fn check_equal(file: &Path, script: &Script, one: &Transcript, other: &Transcript, names: [&str; 2]) -> TestResult {
+fn check_equal(
+    file: &Path,
+    script: &DifferentialScript,
+    one: &Transcript,
+    other: &Transcript,
+    names: [&str; 2],
+) -> TestResult {
     let mismatches = compare::mismatches(script, one, other);
     report(mismatches.iter().map(|mismatch| compare::describe(&file.display().to_string(), script, mismatch, names)))
 }
@@ -152,7 +158,7 @@ fn check_equal(file: &Path, script: &Script, one: &Transcript, other: &Transcrip
 /// Checks that every differing step is marked as intentional, and that every marked step differs.
 fn check_only_marked_steps_differ(
     file: &Path,
-    script: &Script,
+    script: &DifferentialScript,
     zookeeper_transcript: &Transcript,
     menagerie_transcript: &Transcript,
 ) -> TestResult {

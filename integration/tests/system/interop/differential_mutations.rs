@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 
 use menagerie_core::wire::ErrorCode;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::differential::compare::{self, Transcript};
-use menagerie_integration::interop::differential::step::Script;
+use menagerie_integration::interop::differential::step::DifferentialScript;
 use menagerie_integration::interop::differential::{fuzz, parse};
 use menagerie_integration::interop::mutating_proxy::{self, FrameMutation};
 
-/// Offsets of the reply's fields in a frame, after the length prefix.
+/// Offset of a reply's xid in a frame, after the length prefix. `ZXID`, `ERR` and `BODY` are the offsets of the
+/// following fields.
 const XID: usize = 0;
 const ZXID: usize = 4;
 const ERR: usize = 12;
@@ -127,7 +128,7 @@ const MUTATIONS: &[PlantedMutation] = &[
 #[test]
 fn each_mutation_is_detected_at_its_step() -> TestResult {
     let script = parse::script(SCRIPT)?;
-    let server = Server::start_with(Software::menagerie()?, compare::SETTINGS)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, compare::SETTINGS)?;
     let baseline = compare::play_on(&script, &[server.port()])?.swap_remove(0);
     for planted in MUTATIONS {
         let mutated = play_through_proxy(&script, in_place(planted.mutate))?;
@@ -156,16 +157,16 @@ fn reply_reordered_before_its_event_is_detected() -> TestResult {
     let script =
         parse::script("a connect\na create /x null open persistent\na getData /x watch\na setData /x null any\n")?;
     let baseline = play_through_proxy(&script, in_place(|_| true))?;
-    let kept: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
-    let late = move |frame: Vec<u8>| match kept.lock() {
-        Ok(mut kept) if is_reply(&frame) => [vec![frame], std::mem::take(&mut *kept)].concat(),
-        Ok(mut kept) => {
-            kept.push(frame);
+    let delayed_events: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+    let delay_events = move |frame: Vec<u8>| match delayed_events.lock() {
+        Ok(mut delayed_events) if is_reply(&frame) => [vec![frame], std::mem::take(&mut *delayed_events)].concat(),
+        Ok(mut delayed_events) => {
+            delayed_events.push(frame);
             Vec::new()
         }
         Err(_) => vec![frame],
     };
-    let mutated = play_through_proxy(&script, Arc::new(late))?;
+    let mutated = play_through_proxy(&script, Arc::new(delay_events))?;
     let steps: Vec<usize> =
         compare::mismatches(&script, &baseline, &mutated).iter().map(|mismatch| mismatch.index).collect();
     assert_eq!(steps, [3]);
@@ -175,7 +176,7 @@ fn reply_reordered_before_its_event_is_detected() -> TestResult {
 /// Random steps must detect a rarely wrong error code, and shrinking must reduce the failure to a few steps.
 #[test]
 fn random_steps_detect_a_mutation_and_shrink_the_script() -> TestResult {
-    let software = Software::menagerie()?;
+    let software = ServerSoftware::menagerie()?;
     let servers = fuzz::servers(&[software.clone(), software.clone()])?;
     let mutation_count = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&mutation_count);
@@ -205,10 +206,11 @@ fn random_steps_detect_a_mutation_and_shrink_the_script() -> TestResult {
 
 #[test]
 fn two_menagerie_servers_never_differ() -> TestResult {
-    let software = Software::menagerie()?;
+    let software = ServerSoftware::menagerie()?;
     let servers = fuzz::servers(&[software.clone(), software.clone()])?;
     let softwares = [software.clone(), software];
-    let outcome = fuzz::find_mismatch(servers.each_ref().map(Server::port), 2_000, 7, || fuzz::servers(&softwares))?;
+    let outcome =
+        fuzz::find_mismatch(servers.each_ref().map(ServerProcess::port), 2_000, 7, || fuzz::servers(&softwares))?;
     if let Some(found) = outcome.counterexample {
         let names = ["menagerie", "menagerie"];
         let text = compare::describe("found", &found.script, &found.mismatch, names);
@@ -224,8 +226,8 @@ fn in_place(mutate: impl Fn(&mut Vec<u8>) -> bool + Send + Sync + 'static) -> Ar
 }
 
 /// Runs `script` against a fresh Menagerie server through a mutating proxy, and returns the transcript.
-fn play_through_proxy(script: &Script, mutate: Arc<FrameMutation>) -> std::io::Result<Transcript> {
-    let server = Server::start_with(Software::menagerie()?, compare::SETTINGS)?;
+fn play_through_proxy(script: &DifferentialScript, mutate: Arc<FrameMutation>) -> std::io::Result<Transcript> {
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, compare::SETTINGS)?;
     let port = mutating_proxy::start(server.port(), mutate)?;
     Ok(compare::play_on(script, &[port])?.swap_remove(0))
 }

@@ -2,8 +2,8 @@
 //! `harness differential` runs more steps.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::differential::{compare, fuzz};
 
 /// Number of steps per seed.
@@ -12,12 +12,13 @@ const SEEDS: [u64; 2] = [11, 12];
 
 #[test]
 fn random_steps_find_no_difference() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let softwares = [zookeeper, Software::menagerie()?];
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let softwares = [zookeeper, ServerSoftware::menagerie()?];
     let servers = fuzz::servers(&softwares)?;
     for seed in SEEDS {
-        let outcome =
-            fuzz::find_mismatch(servers.each_ref().map(Server::port), STEPS, seed, || fuzz::servers(&softwares))?;
+        let outcome = fuzz::find_mismatch(servers.each_ref().map(ServerProcess::port), STEPS, seed, || {
+            fuzz::servers(&softwares)
+        })?;
         if let Some(found) = outcome.counterexample {
             let text = compare::describe("found", &found.script, &found.mismatch, ["zookeeper", "menagerie"]);
             panic!("seed {seed}\n{text}\n{}", found.script);

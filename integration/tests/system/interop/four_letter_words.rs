@@ -1,14 +1,14 @@
 //! Compares every four-letter word with ZooKeeper's output after running the same requests on both servers. Counters
-//! must be equal; times, ports and session ids must have the same format. The tables below list the intentional
-//! omissions and differences, which the book also documents.
+//! must be equal; times, ports and session ids must have the same format. `OMITTED_METRICS` and `JAVA_ENVIRONMENT` list
+//! the intentional omissions, which the book also documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{CreateRequest, PathRequest};
-use menagerie_integration::harness::raw::{Empty, RawConnection, create_request, set_data_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::raw::{EmptyBody, RawConnection, create_request, set_data_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process};
 use menagerie_integration::{TestResult, workspace};
 
@@ -57,7 +57,7 @@ const OMITTED_METRICS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Metrics whose values depend only on the scripted requests, and so must be equal.
+/// Metrics whose values depend only on the scripted requests, and so must be equal on both servers.
 #[rustfmt::skip]
 const DETERMINISTIC_METRICS: &[&str] = &[
     "server_state", "ephemerals_count", "num_alive_connections", "outstanding_requests", "znode_count", "global_sessions",
@@ -73,7 +73,7 @@ const DETERMINISTIC_METRICS: &[&str] = &[
     "sum_node_children_watch_count", "cnt_readlatency", "cnt_updatelatency",
 ];
 
-/// Keys of `envi` that describe the JVM.
+/// Keys of `envi` that describe the JVM, and that Menagerie therefore omits.
 #[rustfmt::skip]
 const JAVA_ENVIRONMENT: &[&str] = &[
     "java.version", "java.vendor", "java.home", "java.class.path", "java.library.path", "java.io.tmpdir",
@@ -87,22 +87,22 @@ const SESSION_MS: i32 = 600_000;
 
 #[test]
 fn every_word_matches_zookeeper() -> TestResult {
-    let Some(zookeeper_software) = Software::zookeeper()? else { return Ok(()) };
-    let zookeeper = ScriptedServer::start(zookeeper_software)?;
-    let menagerie = ScriptedServer::start(Software::menagerie()?)?;
+    let Some(zookeeper_software) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let zookeeper = FourLetterFixture::start(zookeeper_software)?;
+    let menagerie = FourLetterFixture::start(ServerSoftware::menagerie()?)?;
     for server in [&zookeeper, &menagerie] {
         server.settle()?;
     }
     for word in ["isro", "ruok", "wchs", "srvr", "stat", "cons", "wchp", "wchc", "dump", "conf", "dirs", "hash"] {
         assert_eq!(menagerie.normalized(word)?, zookeeper.normalized(word)?, "{word}");
     }
-    compare_envi(&zookeeper.ask("envi")?, &menagerie.ask("envi")?);
-    compare_mntr(&zookeeper.ask("mntr")?, &menagerie.ask("mntr")?);
+    compare_envi(&zookeeper.send_word("envi")?, &menagerie.send_word("envi")?);
+    compare_mntr(&zookeeper.send_word("mntr")?, &menagerie.send_word("mntr")?);
     for server in [&zookeeper, &menagerie] {
         server.check_open_file_limit()?;
     }
     for word in ["gtmk", "stmk\0\0\0\0\0\0\0M", "gtmk", "crst", "srst", "xxxx"] {
-        assert_eq!(menagerie.ask(word)?, zookeeper.ask(word)?, "{word}");
+        assert_eq!(menagerie.send_word(word)?, zookeeper.send_word(word)?, "{word}");
     }
     for word in ["cons", "srvr"] {
         assert_eq!(menagerie.normalized(word)?, zookeeper.normalized(word)?, "{word} after srst and crst");
@@ -112,10 +112,12 @@ fn every_word_matches_zookeeper() -> TestResult {
 
 #[test]
 fn word_outside_the_whitelist_is_refused_like_zookeeper() -> TestResult {
-    let Some(zookeeper_software) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper_software) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let settings = [("4lw.commands.whitelist", "ruok, cons")];
-    let (zookeeper, menagerie) =
-        (Server::start_with(zookeeper_software, &settings)?, Server::start_with(Software::menagerie()?, &settings)?);
+    let (zookeeper, menagerie) = (
+        ServerProcess::start_with(zookeeper_software, &settings)?,
+        ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?,
+    );
     for word in ["ruok", "dump", "mntr", "stmk\0\0\0\0\0\0\0M", "isro", "crst", "xxxx"] {
         let (zookeeper, menagerie) =
             (four_letter::send(zookeeper.port(), word)?, four_letter::send(menagerie.port(), word)?);
@@ -134,15 +136,15 @@ fn book_lists_the_omitted_metrics() -> TestResult {
 }
 
 /// A server with two open sessions, after a fixed series of requests that affects the output of the four-letter words.
-struct ScriptedServer {
-    server: Server,
+struct FourLetterFixture {
+    server: ServerProcess,
     sessions: [(i64, RawConnection); 2],
 }
 
-impl ScriptedServer {
-    fn start(software: Software) -> TestResult<Self> {
+impl FourLetterFixture {
+    fn start(software: ServerSoftware) -> TestResult<Self> {
         // The sessions must outlive the other server's startup, even on a slow machine.
-        let server = Server::start_with(software, &[("maxSessionTimeout", &SESSION_MS.to_string())])?;
+        let server = ServerProcess::start_with(software, &[("maxSessionTimeout", &SESSION_MS.to_string())])?;
         // Reset the statistics, which include the harness's readiness polls.
         four_letter::send(server.port(), "srst")?;
         let [mut first, mut second] = [RawConnection::open(server.port())?, RawConnection::open(server.port())?];
@@ -157,7 +159,7 @@ impl ScriptedServer {
         first.request(4, OpCode::SetData, &set_data_request("/app", "longer data"))?;
         second.receive()?;
         first.request(5, OpCode::GetAcl, &path("/app", false))?;
-        first.request(-2, OpCode::Ping, &Empty)?;
+        first.request(-2, OpCode::Ping, &EmptyBody)?;
         for missing in ["/app", "/missing"] {
             second.request(3, OpCode::Exists, &path(missing, true))?;
         }
@@ -170,7 +172,7 @@ impl ScriptedServer {
         Ok(Self { server, sessions: [(first_id, first), (second_id, second)] })
     }
 
-    fn ask(&self, word: &str) -> TestResult<String> {
+    fn send_word(&self, word: &str) -> TestResult<String> {
         Ok(four_letter::send(self.server.port(), word)?)
     }
 
@@ -178,7 +180,7 @@ impl ScriptedServer {
     /// so that both servers receive equally many.
     fn settle(&self) -> TestResult {
         for _ in 0..5 {
-            self.ask("ruok")?;
+            self.send_word("ruok")?;
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
         Ok(())
@@ -187,7 +189,7 @@ impl ScriptedServer {
     /// Checks that `mntr` reports the process's open-file limit. The servers are not compared, because the JVM raises
     /// its soft limit to the hard limit.
     fn check_open_file_limit(&self) -> TestResult {
-        let answer = self.ask("mntr")?;
+        let answer = self.send_word("mntr")?;
         let limit = process::max_open_files(self.server.pid().ok_or("the server is not running")?)?;
         assert_eq!(
             four_letter::metric(&answer, "max_file_descriptor_count"),
@@ -198,9 +200,10 @@ impl ScriptedServer {
         Ok(())
     }
 
-    /// Returns the word's output with times, ports, directories, session ids and hash-table order normalised.
+    /// Returns the output of a four-letter word with times, ports, directories, session ids and hash-table order
+    /// normalised.
     fn normalized(&self, word: &str) -> TestResult<Vec<String>> {
-        let mut text = self.ask(word)?;
+        let mut text = self.send_word(word)?;
         assert!(text.is_empty() || text.ends_with('\n') || ["isro", "ruok"].contains(&word), "{word}: {text:?}");
         for (number, (id, _)) in self.sessions.iter().enumerate() {
             text = text.replace(&format!("0x{id:x}"), &format!("<session {number}>"));
@@ -289,7 +292,8 @@ fn compare_envi(zookeeper: &str, menagerie: &str) {
     assert_eq!(keys(&menagerie_pairs), keys(&kept));
     assert_eq!(menagerie.lines().next(), zookeeper.lines().next());
     for ((key, menagerie), (_, zookeeper)) in menagerie_pairs.into_iter().zip(kept) {
-        // The host name depends on the resolver, and each server has its own directory and version.
+        // Three values may differ: the host name depends on the resolver, and each server has its own directory and
+        // version.
         assert!(
             ["zookeeper.version", "host.name", "user.dir"].contains(&key) || menagerie == zookeeper,
             "{key}: {menagerie}, {zookeeper}"

@@ -4,28 +4,29 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::interop::frameworks::{Curator, Kazoo};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::interop::frameworks::{CuratorInstall, KazooInstall};
 
 #[test]
 fn curator_behaves_the_same_on_both_servers() -> TestResult {
-    let Some(curator) = Curator::find()? else { return Ok(()) };
-    same_on_both("# members", |hosts| curator.session(hosts))
+    let Some(curator) = CuratorInstall::find()? else { return Ok(()) };
+    same_on_both("# members", |hosts| curator.run_recipes(hosts))
 }
 
 #[test]
 fn kazoo_behaves_the_same_on_both_servers() -> TestResult {
-    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
-    same_on_both("# watches", |hosts| kazoo.session(hosts))
+    let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
+    same_on_both("# watches", |hosts| kazoo.run_recipes(hosts))
 }
 
-/// Two processes that use Curator's mutex and two that use Menagerie's `Lock` contend for the same path.
+/// Two processes that use Curator's mutex and two that use Menagerie's `Lock` increment a number in a file under the
+/// same lock. No increment may be lost.
 #[test]
 fn curator_mutex_and_menagerie_lock_exclude_each_other() -> TestResult {
     const ROUNDS: usize = 50;
-    let Some(curator) = Curator::find()? else { return Ok(()) };
-    let server = Server::start(Software::menagerie()?)?;
+    let Some(curator) = CuratorInstall::find()? else { return Ok(()) };
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     let hosts = server.connect_string();
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("number");
@@ -53,11 +54,11 @@ fn curator_mutex_and_menagerie_lock_exclude_each_other() -> TestResult {
 /// Runs `session` against both servers. It must run to its end, including the section titled `last`, and print the same
 /// output on both.
 fn same_on_both(last: &str, session: impl Fn(&str) -> std::io::Result<Vec<String>>) -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let expected = session(&Server::start(zookeeper)?.connect_string())?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let expected = session(&ServerProcess::start(zookeeper)?.connect_string())?;
     assert!(expected.iter().any(|line| line == last), "{expected:#?}");
     assert_eq!(expected.last().map(String::as_str), Some("closed"), "{expected:#?}");
-    let actual = session(&Server::start(Software::menagerie()?)?.connect_string())?;
+    let actual = session(&ServerProcess::start(ServerSoftware::menagerie()?)?.connect_string())?;
     assert_eq!(actual, expected);
     Ok(())
 }

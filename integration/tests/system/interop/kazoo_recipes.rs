@@ -11,32 +11,32 @@ use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::process::KillOnDrop;
-use menagerie_integration::interop::frameworks::Kazoo;
+use menagerie_integration::interop::frameworks::KazooInstall;
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::queue::{Layout, Queue};
+use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::testing::{eventually, soon};
-use menagerie_recipes::{Lock, Naming};
+use menagerie_recipes::{Lock, LockNaming};
 use tokio::sync::mpsc;
 
 const QUEUE: &str = "/queue";
 const LOCK: &str = "/lock";
 
-/// The Kazoo process. Dropping this value kills it.
-struct KazooPeer {
+/// A Python process that runs Kazoo commands from its stdin. Dropping this value kills it.
+struct KazooProcess {
     _child: KillOnDrop,
     input: ChildStdin,
     lines: mpsc::UnboundedReceiver<String>,
 }
 
-impl KazooPeer {
-    fn start(kazoo: Kazoo, server: &Server, file: &Path) -> TestResult<Self> {
+impl KazooProcess {
+    fn start(kazoo: KazooInstall, server: &Server, file: &Path) -> TestResult<Self> {
         let mut child = kazoo.peer(&server.connect_string(), QUEUE, LOCK, file)?;
         let (input, output) = (child.stdin.take().ok_or("no input")?, child.stdout.take().ok_or("no output")?);
         let (sender, lines) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Ok(KazooPeer { _child: KillOnDrop(child), input, lines })
+        Ok(KazooProcess { _child: KillOnDrop(child), input, lines })
     }
 
     fn send(&mut self, command: &str) -> io::Result<()> {
@@ -69,11 +69,11 @@ async fn wait_for_reaping(client: &Client) -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult {
     const ITEMS: usize = 40;
-    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
+    let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
     let (server, client) = start().await?;
-    let queue = Queue::with_codec(Text, QUEUE).on(&client).layout(Layout::Kazoo);
+    let queue = Queue::with_codec(Text, QUEUE).on(&client).layout(QueueLayout::Kazoo);
     let put = async |item: &str| queue.put(&item.to_owned()).await;
-    let mut peer = KazooPeer::start(kazoo, &server, Path::new("-"))?;
+    let mut peer = KazooProcess::start(kazoo, &server, Path::new("-"))?;
 
     // Menagerie creates the parent znodes, waits on the empty queue, and receives Kazoo's item.
     put("ours").await?;
@@ -92,7 +92,7 @@ async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult
     put("late").await?;
     assert_eq!(peer.read_line().await?, "late");
 
-    // Both sides consume concurrently, and each item is delivered once.
+    // Kazoo and Menagerie consume concurrently, and each item is delivered once.
     peer.send("serve")?;
     let items: Vec<_> = (0..ITEMS).map(|number| format!("{number:02}")).collect();
     for batch in items.chunks(4) {
@@ -118,10 +118,10 @@ async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult
 /// Tests Kazoo's `Queue`, which unlike its `LockingQueue` does not lock items.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kazoo_plain_queue_shares_items_and_priorities() -> TestResult {
-    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
+    let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
     let (server, client) = start().await?;
-    let queue = Queue::with_codec(Text, format!("{QUEUE}-plain")).on(&client).layout(Layout::KazooPlain);
-    let mut peer = KazooPeer::start(kazoo, &server, Path::new("-"))?;
+    let queue = Queue::with_codec(Text, format!("{QUEUE}-plain")).on(&client).layout(QueueLayout::KazooPlain);
+    let mut peer = KazooProcess::start(kazoo, &server, Path::new("-"))?;
     queue.put(&"ours".to_owned()).await?;
     peer.send("plain-put theirs 7")?;
     assert_eq!(peer.read_line().await?, "put");
@@ -138,20 +138,20 @@ async fn kazoo_plain_queue_shares_items_and_priorities() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kazoo_lock_excludes_menagerie_even_after_being_idle() -> TestResult {
     const ROUNDS: usize = 25;
-    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
+    let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
     let (server, client) = start().await?;
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("number");
     fs::write(&file, "0")?;
     // Menagerie creates the parent znode.
-    Lock::acquire(LOCK).on(&client).naming(Naming::Kazoo).await?.release().await?;
-    let mut peer = KazooPeer::start(kazoo, &server, &file)?;
+    Lock::acquire(LOCK).on(&client).naming(LockNaming::Kazoo).await?.release().await?;
+    let mut peer = KazooProcess::start(kazoo, &server, &file)?;
     peer.send("count 1")?;
     assert_eq!(peer.read_line().await?, "counted");
     wait_for_reaping(&client).await?;
     peer.send(&format!("count {ROUNDS}"))?;
     for _ in 0..ROUNDS {
-        let held = soon("the lock", Lock::acquire(LOCK).on(&client).naming(Naming::Kazoo).into_future()).await??;
+        let held = soon("the lock", Lock::acquire(LOCK).on(&client).naming(LockNaming::Kazoo).into_future()).await??;
         let number: usize = fs::read_to_string(&file)?.parse()?;
         // Give the other process time to interleave if the lock were broken.
         tokio::time::sleep(Duration::from_millis(1)).await;

@@ -13,23 +13,23 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{Disk, LogOptions, RealDisk, TxnLog};
+use menagerie_core::storage::{Disk, RealDisk, TxnLog, TxnLogOptions};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, CreateMode, Perms, Zxid};
-use menagerie_integration::harness::binary::{self, Profile};
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, Member};
+use menagerie_integration::harness::binary::{self, CargoProfile};
+use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::mixed::SoftwarePair;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, offline, process, wait};
 use menagerie_integration::{LONG_SESSION, TestResult, port};
 use tokio::task::{JoinSet, block_in_place};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
-    let host = block_in_place(|| ScriptedEnsemble::start(&both))?;
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let host = block_in_place(|| ShellScriptEnsemble::start(&pair))?;
     let hosts = host.ensemble.connect_string();
     let client = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
     let session = client.session_id();
@@ -48,7 +48,8 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     let failed = host.migrate(&["--apply", "--start-menagerie", "false"])?;
     assert_eq!(failed.status.code(), Some(1), "{}", text(&failed));
     let printed = text(&failed);
-    let back = printed.lines().rfind(|line| line.contains("start-theirs")).ok_or("no rollback command was printed")?;
+    let rollback_command =
+        printed.lines().rfind(|line| line.contains("start-zookeeper")).ok_or("no rollback command was printed")?;
     assert_eq!(
         host.srvr_outputs().iter().filter(|version| version.contains("Zookeeper version")).count(),
         2,
@@ -59,7 +60,7 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     let refused = host.migrate(&["--apply", "--any-order"])?;
     assert!(text(&refused).contains("no further member was stopped"), "{}", text(&refused));
     assert_eq!(host.srvr_outputs().iter().filter(|version| version.contains("Zookeeper version")).count(), 2);
-    assert!(Command::new("sh").args(["-c", back.trim()]).status()?.success());
+    assert!(Command::new("sh").args(["-c", rollback_command.trim()]).status()?.success());
     block_in_place(|| host.wait())?;
 
     // Members record the digest of every 128th transaction only, so without writes after a step there may be no digest
@@ -99,12 +100,12 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
 /// had been compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_member_is_stopped_if_trees_cannot_be_compared() -> TestResult {
-    let menagerie = Software::menagerie()?;
-    let plan = EnsembleBuilder::three(&menagerie)?.set("4lw.commands.whitelist", "srvr");
-    let ensemble = block_in_place(|| plan.start())?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("4lw.commands.whitelist", "srvr");
+    let ensemble = block_in_place(|| builder.start())?;
     let migrate = |args: &[&str]| -> TestResult<String> {
-        let mut command = binary::binary(Profile::Dev)?.command();
-        command.arg("migrate").args(ensemble.members().iter().map(Member::config_path));
+        let mut command = binary::binary(CargoProfile::Dev)?.command();
+        command.arg("migrate").args(ensemble.members().iter().map(MemberProcess::config_path));
         command.args(["--apply", "--back", "--stop-menagerie", "echo it would stop >&2; false"]).args(args);
         let output = command.output()?;
         assert_eq!(output.status.code(), Some(1), "{}", text(&output));
@@ -131,13 +132,13 @@ fn acl_scheme_missing_from_the_config_blocks_migration() -> TestResult {
     let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
     snapshot::write(disk.as_ref(), &directory, cursor, &BTreeMap::new(), &options, |see| see(&tree))?;
     let create = |path: &str, scheme: &str| {
-        let (path, acl) = (path.to_owned(), vec![Acl::new(Perms::ALL, scheme, "somebody")]);
+        let (path, acl) = (path.to_owned(), vec![Acl::new(Perms::ALL, scheme, "alice")]);
         Txn::Create(false, CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion: -1 })
     };
     // Transactions after the snapshot must be checked too, because an ensemble may take no snapshot for months.
     let delete = Txn::Delete { path: "/x509".to_owned() };
     let history = [create("/digest", "digest"), create("/digest/sasl", "sasl"), create("/x509", "x509"), delete];
-    let mut log = TxnLog::open(disk, &directory, LogOptions::default());
+    let mut log = TxnLog::open(disk, &directory, TxnLogOptions::default());
     for (zxid, txn) in (1..).map(Zxid).zip(history) {
         let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
         log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes())?;
@@ -151,7 +152,8 @@ fn acl_scheme_missing_from_the_config_blocks_migration() -> TestResult {
     fs::write(&file, [settings, server(1)?, server(2)?, server(3)?].join("\n"))?;
     fs::write(home.path().join("myid"), "1")?;
     let printed = offline::run(&["migrate"], &[&file])?;
-    let expected = "1 znode is protected by the ACL scheme `sasl`, which this zoo.cfg does not enable: clients would lose access to /digest/sasl\n";
+    let expected = "1 znode is protected by the ACL scheme `sasl`, which this zoo.cfg does not enable: \
+                    clients would lose access to /digest/sasl\n";
     assert!(printed.stdout.contains(expected) && !printed.stdout.contains("x509"), "{printed:?}");
     let jaas = JaasFile::new("bob", "secret")?;
     let settings = format!("\n{}={}\n{JAAS_CONFIG_KEY}={}\n", SASL_PROVIDER.0, SASL_PROVIDER.1, jaas.path());
@@ -170,26 +172,26 @@ async fn keep_writing(client: Client) {
 }
 
 /// Three members on one host that are started and stopped by shell scripts, as an operator would do it.
-struct ScriptedEnsemble {
-    ensemble: Ensemble,
+struct ShellScriptEnsemble {
+    ensemble: ProcessEnsemble,
     scripts: PathBuf,
 }
 
-impl ScriptedEnsemble {
-    fn start(both: &SoftwarePair) -> TestResult<Self> {
-        let plan = EnsembleBuilder::three(&both.zookeeper)?;
-        let ensemble = plan.prepare()?;
+impl ShellScriptEnsemble {
+    fn start(pair: &SoftwarePair) -> TestResult<Self> {
+        let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?;
+        let ensemble = builder.prepare()?;
         let scripts = ensemble.members()[0].home().with_file_name("scripts");
         fs::create_dir(&scripts)?;
-        write_start_script(&scripts.join("start-theirs"), &both.zookeeper)?;
-        write_start_script(&scripts.join("start-ours"), &both.menagerie)?;
-        // A process that its parent does not reap remains a zombie, so the script treats a zombie as stopped.
+        write_start_script(&scripts.join("start-zookeeper"), &pair.zookeeper)?;
+        write_start_script(&scripts.join("start-menagerie"), &pair.menagerie)?;
+        // A process that its parent does not reap remains a zombie, so the stop script treats a zombie as stopped.
         let stop = "cd \"$(dirname \"$1\")\" && pid=$(cat pid) && kill -TERM $pid\n\
             while [ -e /proc/$pid ] && ! grep -q '^State:.Z' /proc/$pid/status; do sleep 0.05; done\n";
         fs::write(scripts.join("stop"), stop)?;
-        let host = ScriptedEnsemble { ensemble, scripts };
+        let host = ShellScriptEnsemble { ensemble, scripts };
         for member in host.ensemble.members() {
-            let start = host.scripts.join("start-theirs");
+            let start = host.scripts.join("start-zookeeper");
             assert!(Command::new("sh").arg(start).arg(member.config_path()).status()?.success());
         }
         host.wait()?;
@@ -211,10 +213,10 @@ impl ScriptedEnsemble {
     /// Waits until at least `members` members answer, within a second, the four-letter words that `migrate` sends
     /// around each step. A member can be slow for a while after it starts.
     fn wait_until_responsive(&self, members: usize) -> TestResult {
-        let is_responsive = |member: &&Member| {
-            let ask = |word| four_letter::send_to(member.spec().client_address(), word, Duration::from_secs(1));
+        let is_responsive = |member: &&MemberProcess| {
+            let query = |word| four_letter::send_to(member.spec().client_address(), word, Duration::from_secs(1));
             // A member that has just started has no digest yet, so `hash` may be empty.
-            ask("hash").is_ok() && ask("mntr").is_ok_and(|answer| !answer.is_empty())
+            query("hash").is_ok() && query("mntr").is_ok_and(|answer| !answer.is_empty())
         };
         let settled = || self.ensemble.members().iter().filter(is_responsive).count() >= members;
         self.wait_until("too few members respond within a second", settled)
@@ -226,14 +228,14 @@ impl ScriptedEnsemble {
     }
 
     fn migrate(&self, args: &[&str]) -> TestResult<Output> {
-        let mut command = binary::binary(Profile::Dev)?.command();
-        command.arg("migrate").args(self.ensemble.members().iter().map(Member::config_path));
+        let mut command = binary::binary(CargoProfile::Dev)?.command();
+        command.arg("migrate").args(self.ensemble.members().iter().map(MemberProcess::config_path));
         let script = |name: &str| format!("sh {} {{config}}", self.scripts.join(name).display());
         for (option, name) in [
             ("--stop-apache", "stop"),
             ("--stop-menagerie", "stop"),
-            ("--start-apache", "start-theirs"),
-            ("--start-menagerie", "start-ours"),
+            ("--start-apache", "start-zookeeper"),
+            ("--start-menagerie", "start-menagerie"),
         ] {
             if !args.contains(&option) {
                 command.arg(option).arg(script(name));
@@ -243,7 +245,7 @@ impl ScriptedEnsemble {
     }
 }
 
-impl Drop for ScriptedEnsemble {
+impl Drop for ShellScriptEnsemble {
     fn drop(&mut self) {
         for member in self.ensemble.members() {
             let pid = fs::read_to_string(member.home().join("pid")).unwrap_or_default();
@@ -257,7 +259,7 @@ impl Drop for ScriptedEnsemble {
 
 /// Writes a script that starts `software` in the background and saves its PID. The script's argument is the
 /// configuration file.
-fn write_start_script(file: &Path, software: &Software) -> TestResult {
+fn write_start_script(file: &Path, software: &ServerSoftware) -> TestResult {
     let command = software.server_command(Path::new("CONFIGURATION"));
     let args = std::iter::once(command.get_program()).chain(command.get_args()).map(OsStr::to_string_lossy);
     let args: Vec<_> =

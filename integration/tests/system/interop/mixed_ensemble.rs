@@ -7,20 +7,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
-use menagerie_integration::harness::ensemble::Ensemble;
+use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
 use menagerie_integration::interop::differential::compare::{self, Transcript};
 use menagerie_integration::interop::differential::parse;
-use menagerie_integration::interop::differential::step::{Script, ScriptStep};
+use menagerie_integration::interop::differential::step::{DifferentialScript, ScriptStep};
 use menagerie_integration::{LONG_SESSION, TestResult, workspace};
 use tokio::task::{JoinSet, block_in_place};
 
 const SCRIPTS: &str = "integration/tests/differential";
 
-/// Scripts that do not test request forwarding: they cover requests that a server answers locally, replies specific to
-/// a standalone server, intentional differences, or timers. The `mixed_sync` tests cover reconfiguration and reaping in
-/// mixed ensembles.
+/// The scripts to skip, because they do not test request forwarding. They cover requests that a server answers locally,
+/// replies specific to a standalone server, intentional differences, or timers. The `mixed_sync` tests cover
+/// reconfiguration and reaping in mixed ensembles.
 const SKIPPED_SCRIPTS: [&str; 4] = ["broken_requests", "reconfig_enabled", "on_purpose", "reaping"];
 
 /// Settings that the scripts need, used for every ensemble.
@@ -34,8 +34,8 @@ const SETTINGS: [(&str, &str); 7] = [
     ("forceSync", "no"),
 ];
 
-/// Cached transcripts from ensembles of ZooKeeper only: through a follower, and through an observer. The first test
-/// that needs one records it while the others wait.
+/// Cached baseline transcripts from ensembles that have only ZooKeeper members. The first entry is recorded through a
+/// follower, the second through an observer. The first test that needs an entry records it while the others wait.
 static RECORDED: [Mutex<Option<Arc<Vec<Transcript>>>>; 2] = [Mutex::new(None), Mutex::new(None)];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn zookeeper_observer_of_a_menagerie_ensemble() -> TestResult {
 }
 
 fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let scripts = scripts()?;
     let (zookeeper_only, cache) = if layout.observers.is_empty() {
         (MixedLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[0])
@@ -79,12 +79,12 @@ fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
     let recorded = block_in_place(|| -> TestResult<_> {
         let mut recorded = cache.lock().unwrap_or_else(PoisonError::into_inner);
         if recorded.is_none() {
-            *recorded = Some(Arc::new(record_zookeeper_baseline(&both, &zookeeper_only, &scripts)?));
+            *recorded = Some(Arc::new(record_zookeeper_baseline(&pair, &zookeeper_only, &scripts)?));
         }
         Ok(recorded.clone().unwrap_or_default())
     })?;
     block_in_place(|| {
-        let mut ensemble = layout.start(layout.builder(&both)?.set_all(&SETTINGS))?;
+        let mut ensemble = layout.start(layout.builder(&pair)?.set_all(&SETTINGS))?;
         let entry_member = layout.client_member(&ensemble)?;
         let played = play_all(&mut ensemble, entry_member, &scripts)?;
         let mut failures = Vec::new();
@@ -123,18 +123,22 @@ fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
 /// Runs the scripts on an ensemble of ZooKeeper only, through the non-leader with the highest id, and returns the
 /// transcripts.
 fn record_zookeeper_baseline(
-    both: &SoftwarePair,
+    pair: &SoftwarePair,
     zookeeper_only: &MixedLayout,
-    scripts: &[(PathBuf, Script)],
+    scripts: &[(PathBuf, DifferentialScript)],
 ) -> TestResult<Vec<Transcript>> {
-    let mut ensemble = zookeeper_only.start(zookeeper_only.builder(both)?.set_all(&SETTINGS))?;
+    let mut ensemble = zookeeper_only.start(zookeeper_only.builder(pair)?.set_all(&SETTINGS))?;
     let leader = ensemble.wait_for_leader()?;
     let entry_member = ensemble.ids().into_iter().rfind(|id| *id != leader).ok_or("the ensemble has no learner")?;
     play_all(&mut ensemble, entry_member, scripts)
 }
 
 /// Runs every script through member `id`, each on an empty tree.
-fn play_all(ensemble: &mut Ensemble, id: i64, scripts: &[(PathBuf, Script)]) -> TestResult<Vec<Transcript>> {
+fn play_all(
+    ensemble: &mut ProcessEnsemble,
+    id: i64,
+    scripts: &[(PathBuf, DifferentialScript)],
+) -> TestResult<Vec<Transcript>> {
     let port = ensemble.member(id).spec().client;
     let hosts = ensemble.member(id).connect_string();
     let leader = ensemble.wait_for_leader()?;
@@ -142,8 +146,8 @@ fn play_all(ensemble: &mut Ensemble, id: i64, scripts: &[(PathBuf, Script)]) -> 
     let reader = runtime.block_on(ensemble.connect_to(&[leader]))?;
     // A ZooKeeper leader sometimes applies a committed transaction only when the next request arrives.
     let nudge = || drop(runtime.block_on(reader.exists("/")));
-    // Any ZooKeeper member may also hold back a reply until its next request, so keep sending requests. Menagerie must
-    // reply without that help.
+    // Any ZooKeeper member may also delay a reply until its next request arrives, so keep sending it requests. A
+    // Menagerie member must reply without them.
     let mut background_reads = JoinSet::new();
     if letter(ensemble.member(id)) == 't' {
         let other = runtime.block_on(ensemble.connect_to(&[id]))?;
@@ -157,9 +161,9 @@ fn play_all(ensemble: &mut Ensemble, id: i64, scripts: &[(PathBuf, Script)]) -> 
         let played = compare::play_on_ensembles(script, &[port], &mut |step| {
             // A ZooKeeper leader validates some requests against its applied state, and a follower may reply before the
             // leader has applied the write.
-            if writes(step) { ensemble.wait_until_in_sync_with(&nudge).map(drop) } else { Ok(()) }
+            if is_write(step) { ensemble.wait_until_in_sync_with(&nudge).map(drop) } else { Ok(()) }
         });
-        let mut played = played.map_err(|why| format!("{}: {why}\n{}", file.display(), ensemble.log_tails()))?;
+        let mut played = played.map_err(|error| format!("{}: {error}\n{}", file.display(), ensemble.log_tails()))?;
         transcripts.push(played.swap_remove(0));
     }
     runtime.block_on(reader.close())?;
@@ -180,7 +184,7 @@ fn lists_ports(step: &ScriptStep) -> bool {
     ["getData", "exists"].iter().any(|op| text.starts_with(&format!("{op} /zookeeper/config ")))
 }
 
-fn writes(step: &ScriptStep) -> bool {
+fn is_write(step: &ScriptStep) -> bool {
     let text = step.action.to_string();
     ["create", "delete", "set", "multi"].iter().any(|op| text.contains(op))
 }
@@ -205,12 +209,12 @@ async fn delete_leftovers(hosts: &str) -> TestResult {
     Ok(())
 }
 
-fn scripts() -> TestResult<Vec<(PathBuf, Script)>> {
+fn scripts() -> TestResult<Vec<(PathBuf, DifferentialScript)>> {
     let is_skipped =
         |file: &Path| file.file_stem().is_some_and(|stem| SKIPPED_SCRIPTS.iter().any(|name| stem == *name));
     let mut scripts = Vec::new();
     for file in workspace::files(SCRIPTS, "steps")?.into_iter().filter(|file| !is_skipped(file)) {
-        let script = parse::script(&workspace::read(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
+        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
         scripts.push((file, script));
     }
     Ok(scripts)

@@ -5,11 +5,11 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, CreateOptions, Reconfig, Version};
+use menagerie_core::client::{Client, CreateOptions, ReconfigBuilder, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::ensemble::logs::CommittedTxns;
 use menagerie_integration::harness::ensemble::{
-    Ensemble, EnsembleBuilder, Member, MemberRole, MemberSpec, WAIT_TIMEOUT,
+    MemberProcess, MemberRole, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT,
 };
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
 use menagerie_integration::harness::offline;
@@ -17,12 +17,12 @@ use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
-/// Limits the tests to three concurrent ensembles, because each one runs several processes.
+/// Limits the tests in this module to three concurrent ensembles, because each one runs several processes.
 static ENSEMBLE_PERMITS: Semaphore = Semaphore::const_new(3);
 
 /// The way in which a leader synced a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SyncMode {
+enum LearnerSyncMode {
     Diff,
     Trunc,
     Snap,
@@ -58,11 +58,12 @@ async fn menagerie_leader_commits_with_acks_from_a_zookeeper_follower() -> TestR
     commits_with_one_follower(&MIXED_LAYOUTS[0]).await
 }
 
-/// Kills one follower, so that every commit needs an acknowledgement from the other implementation.
+/// Checks that a mixed ensemble still commits after one follower is killed, when every commit needs an acknowledgement
+/// from the other implementation.
 async fn commits_with_one_follower(layout: &MixedLayout) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
     let (leader, follower) = (ensemble.wait_for_leader()?, layout.client_member(&ensemble)?);
     let victim = ensemble.ids().into_iter().find(|id| ![leader, follower].contains(id)).ok_or("no third member")?;
     let client = ensemble.connect_to(&[follower]).await?;
@@ -78,21 +79,21 @@ async fn commits_with_one_follower(layout: &MixedLayout) -> TestResult {
     reader.sync("/").await?;
     assert_eq!(reader.get_data("/node").await?.1.version, 20, "{}", layout.name());
     assert_eq!(block_in_place(|| ensemble.wait_until_all_serve())?, leader, "{}", layout.name());
-    // Fails if two logs disagree about a transaction, or if the zxids have a gap.
+    // This check fails if two members' logs disagree about a transaction, or if the zxids have a gap.
     block_in_place(|| CommittedTxns::default().finish(&mut ensemble))?;
     Ok(())
 }
 
 /// Checks that a learner gets a DIFF after a short absence, and a SNAP after its data directory was wiped.
 async fn check_diff_and_snap_sync(layout: &MixedLayout) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
     let learner = layout.client_member(&ensemble)?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
-    for (wiped, expected) in [(false, SyncMode::Diff), (true, SyncMode::Snap)] {
+    for (wiped, expected) in [(false, LearnerSyncMode::Diff), (true, LearnerSyncMode::Snap)] {
         block_in_place(|| ensemble.member_mut(learner).terminate())?;
         if wiped {
             ensemble.member(learner).wipe()?;
@@ -116,10 +117,10 @@ async fn check_diff_and_snap_sync(layout: &MixedLayout) -> TestResult {
 /// its quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let layout = &MIXED_LAYOUTS[0];
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
     let learner = layout.client_member(&ensemble)?;
     let client = ensemble.connect().await?;
     client.create("/node", "", CreateMode::Persistent).await?;
@@ -133,7 +134,7 @@ async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> T
         leader,
         "with equal histories, the member with the higher id must win"
     );
-    assert_eq!(restart_and_sync(&mut ensemble, learner)?, SyncMode::Diff);
+    assert_eq!(restart_and_sync(&mut ensemble, learner)?, LearnerSyncMode::Diff);
     // Writes through this follower reach the leader after its ACKs for the DIFF.
     let via_member = ensemble.connect_to(&[learner]).await?;
     write(&via_member, 5).await?;
@@ -142,14 +143,14 @@ async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> T
     Ok(())
 }
 
-/// The learner misses more transactions than a Menagerie leader keeps in memory, but too few to make a snapshot
-/// cheaper.
+/// A learner must get a DIFF from the Menagerie leader's on-disk log if it missed more transactions than the leader
+/// keeps in memory, but too few to make a snapshot cheaper.
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     let layout = &MIXED_LAYOUTS[0];
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?.set("snapshotSizeFactor", "100000")))?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("snapshotSizeFactor", "100000")))?;
     let learner = layout.client_member(&ensemble)?;
     let leader = block_in_place(|| ensemble.wait_for_leader())?;
     let client = ensemble.connect().await?;
@@ -157,7 +158,7 @@ async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
     write(&client, 10).await?;
     block_in_place(|| ensemble.member_mut(learner).terminate())?;
     write(&client, 2_000).await?;
-    assert_eq!(restart_and_sync(&mut ensemble, learner)?, SyncMode::Diff);
+    assert_eq!(restart_and_sync(&mut ensemble, learner)?, LearnerSyncMode::Diff);
     assert!(ensemble.member(leader).log().contains("syncing learner from the on-disk log"), "{}", ensemble.log_tails());
     // Members record a digest every 128 transactions, so write past the next one.
     write(&client, 130).await?;
@@ -168,10 +169,10 @@ async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
 /// Checks TRUNC sync. The leader logs a proposal that no follower receives, and is killed. After the others have
 /// elected a new leader, the old one must truncate that proposal.
 async fn check_trunc_sync(layout: &MixedLayout) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     // A long `syncLimit` keeps the leader from stepping down while its followers are paused.
-    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?.set("syncLimit", "100")))?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?.set("syncLimit", "100")))?;
     let old = ensemble.wait_for_leader()?;
     let followers: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != old).collect();
     let client = ensemble.connect_to(&[old]).await?;
@@ -199,7 +200,7 @@ async fn check_trunc_sync(layout: &MixedLayout) -> TestResult {
         let others = ensemble.connect_to(&followers).await?;
         write(&others, 5).await?;
     }
-    assert_eq!(restart_and_sync(&mut ensemble, old)?, SyncMode::Trunc, "{}", layout.name());
+    assert_eq!(restart_and_sync(&mut ensemble, old)?, LearnerSyncMode::Trunc, "{}", layout.name());
     let via_member = ensemble.connect_to(&[old]).await?;
     via_member.sync("/").await?;
     assert_eq!(via_member.exists("/uncommitted").await?, None, "{}", layout.name());
@@ -208,15 +209,15 @@ async fn check_trunc_sync(layout: &MixedLayout) -> TestResult {
     Ok(())
 }
 
-fn has_logged(member: &Member, text: &str) -> Option<()> {
+fn has_logged(member: &MemberProcess, text: &str) -> Option<()> {
     let files = offline::files(&member.data_dir(), "log.").ok()?;
     let mut logs = files.iter().filter_map(|file| fs::read(file).ok());
     logs.any(|log| log.windows(text.len()).any(|window| window == text.as_bytes())).then_some(())
 }
 
-/// Starts a member, waits until it serves, and returns how it was synced. Reads that from the log of the Menagerie
-/// side, which is either the learner or the leader.
-fn restart_and_sync(ensemble: &mut Ensemble, id: i64) -> TestResult<SyncMode> {
+/// Starts a member, waits until it serves, and returns how it was synced. The sync mode comes from the log output of
+/// the Menagerie member involved, which is either the learner or the leader.
+fn restart_and_sync(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult<LearnerSyncMode> {
     block_in_place(|| {
         let leader = ensemble.wait_for_leader()?;
         let menagerie_side = if letter(ensemble.member(id)) == 'o' { id } else { leader };
@@ -226,21 +227,21 @@ fn restart_and_sync(ensemble: &mut Ensemble, id: i64) -> TestResult<SyncMode> {
         let log = log.get(before..).unwrap_or_default();
         let logged = |messages: [&str; 2]| messages.iter().any(|messages| log.contains(messages));
         if logged(["installing the leader's snapshot", "plan=Snap"]) {
-            Ok(SyncMode::Snap)
+            Ok(LearnerSyncMode::Snap)
         } else if logged(["truncating the transaction log to match the leader", "plan=Trunc"]) {
-            Ok(SyncMode::Trunc)
+            Ok(LearnerSyncMode::Trunc)
         } else {
-            Ok(SyncMode::Diff)
+            Ok(LearnerSyncMode::Diff)
         }
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn session_moves_between_implementations() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
-        let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+        let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
         let leader = ensemble.wait_for_leader()?;
         let follower = layout.client_member(&ensemble)?;
         for (from, to) in [(follower, leader), (leader, follower)] {
@@ -270,10 +271,10 @@ async fn session_moves_between_implementations() -> TestResult {
 /// A session and its ephemeral znode survive the loss of a Menagerie leader or a ZooKeeper leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[2], MIXED_LAYOUTS[1]] {
-        let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+        let mut ensemble = block_in_place(|| layout.start(layout.builder(&pair)?))?;
         let leader = ensemble.wait_for_leader()?;
         let client = ensemble.connect().await?;
         let session = client.session_id();
@@ -297,19 +298,19 @@ async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
-    let plan = EnsembleBuilder::three(&both.zookeeper)?.dynamic();
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?.dynamic();
+    let mut ensemble = block_in_place(|| builder.start())?;
     let client = ensemble.connect().await?;
     client.create("/node", "kept", CreateMode::Persistent).await?;
     for old in block_in_place(|| ensemble.ids_with_leader_last())? {
-        let new = ensemble.add(both.menagerie.clone(), MemberRole::Participant)?;
+        let new = ensemble.add(pair.menagerie.clone(), MemberRole::Participant)?;
         ensemble.member_mut(new).start()?;
         let member = ensemble.member(new).spec().dynamic_value().parse()?;
         let running: Vec<i64> = ensemble.running().map(|it| it.spec().id).collect();
         let client = ensemble.connect_to(&running).await?;
-        client.reconfigure(&Reconfig::incremental().join(new, member)).await?;
+        client.reconfigure(&ReconfigBuilder::incremental().join(new, member)).await?;
         block_in_place(|| ensemble.wait_until_serving(new))?;
         tokio::time::timeout(WAIT_TIMEOUT, leave(&client, old)).await??;
         block_in_place(|| ensemble.member_mut(old).terminate())?;
@@ -335,23 +336,24 @@ async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
 /// follower of the other implementation.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let _permit = ENSEMBLE_PERMITS.acquire().await?;
     for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
-        let plan = layout.builder(&both)?.dynamic().set("extendedTypesEnabled", "true");
-        let plan = plan.set("znode.container.checkIntervalMs", "300");
-        let mut ensemble = block_in_place(|| layout.start(plan))?;
+        let builder = layout.builder(&pair)?.dynamic().set("extendedTypesEnabled", "true");
+        let builder = builder.set("znode.container.checkIntervalMs", "300");
+        let mut ensemble = block_in_place(|| layout.start(builder))?;
         let leader = block_in_place(|| ensemble.wait_for_leader())?;
         let client = ensemble.connect_to(&[layout.client_member(&ensemble)?]).await?;
         let at_leader = ensemble.connect_to(&[leader]).await?;
 
         // An observer can be added to the configuration before it is running.
         let absent = MemberSpec { role: MemberRole::Observer, ..MemberSpec::on_loopback(9)? };
-        let (listed, _) = client.reconfigure(&Reconfig::incremental().join(9, absent.dynamic_value().parse()?)).await?;
+        let (listed, _) =
+            client.reconfigure(&ReconfigBuilder::incremental().join(9, absent.dynamic_value().parse()?)).await?;
         assert!(listed.members.contains_key(&9), "{}: {listed}", layout.name());
         at_leader.sync("/").await?;
         assert_eq!(at_leader.config().await?.0, listed, "{}", layout.name());
-        let (listed, _) = client.reconfigure(&Reconfig::incremental().leave(9)).await?;
+        let (listed, _) = client.reconfigure(&ReconfigBuilder::incremental().leave(9)).await?;
         assert_eq!(listed.members.keys().copied().collect::<Vec<_>>(), ensemble.ids(), "{}", layout.name());
 
         client.create("/container", "", CreateMode::Container).await?;
@@ -379,7 +381,7 @@ async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
 /// configuration and retries if needed.
 async fn leave(client: &Client, old: i64) -> TestResult {
     loop {
-        match client.reconfigure(&Reconfig::incremental().leave(old)).await {
+        match client.reconfigure(&ReconfigBuilder::incremental().leave(old)).await {
             Err(error) if error.is_connection_loss() || error.may_have_applied() => {}
             done => return Ok(done.map(drop)?),
         }

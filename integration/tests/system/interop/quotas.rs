@@ -2,12 +2,12 @@
 //! a restart.
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersion, SetDataRequest};
+use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::probe::{LONG_SESSIONS, ProbeScript, compare};
 use menagerie_integration::harness::raw::{create_request, set_data_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
 const ENFORCED: &[(&str, &str)] = &[("enforceQuota", "true")];
@@ -53,7 +53,7 @@ fn exercise_quota(steps: &mut ProbeScript) -> TestResult {
     multi(
         steps,
         vec![
-            MultiOp::Delete(PathVersion { path: "/p/y".into(), version: -1 }),
+            MultiOp::Delete(PathVersionRequest { path: "/p/y".into(), version: -1 }),
             MultiOp::Create(OpCode::Create2, create_request("/p/z", "")),
         ],
     )?;
@@ -99,7 +99,8 @@ fn error_precedence_matches_zookeeper() -> TestResult {
     Ok(())
 }
 
-/// Contents of a limits znode, each with the number of the test's three writes that it rejects.
+/// Test cases for parsing quota limits: the data of a limits znode, and how many of three subsequent writes the server
+/// must reject.
 const LIMIT_FORMATS: &[(&str, usize)] = &[
     ("", 0),
     ("count=1,bytes=1", 0),
@@ -125,8 +126,8 @@ fn limit_formats_are_parsed_like_zookeeper() -> TestResult {
         Ok(())
     })?;
     for (number, (limits, refused)) in LIMIT_FORMATS.iter().enumerate() {
-        let of = |line: &&String| line.contains(&format!(" /p{number}")) && !line.contains(" Ok ");
-        assert_eq!(lines.iter().filter(of).count(), *refused, "{limits}: {lines:#?}");
+        let is_rejection = |line: &&String| line.contains(&format!(" /p{number}")) && !line.contains(" Ok ");
+        assert_eq!(lines.iter().filter(is_rejection).count(), *refused, "{limits}: {lines:#?}");
     }
     Ok(())
 }
@@ -165,13 +166,14 @@ fn nested_and_partly_deleted_quotas_match_zookeeper() -> TestResult {
     Ok(())
 }
 
-/// A server recomputes quota usage when it recovers from a snapshot. Usage is not part of the tree digest.
+/// A server must recompute quota usage when it recovers from the other implementation's files. Usage is not part of the
+/// tree digest.
 #[test]
 fn usage_is_correct_after_restarting_on_the_other_servers_data() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let menagerie = Software::menagerie()?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let menagerie = ServerSoftware::menagerie()?;
     for (first, second) in [(zookeeper.clone(), menagerie.clone()), (menagerie, zookeeper)] {
-        let mut server = Server::start_with(first, ENFORCED)?;
+        let mut server = ServerProcess::start_with(first, ENFORCED)?;
         let mut steps = ProbeScript::new(&server)?;
         exercise_quota(&mut steps)?;
         let before = steps.lines().last().ok_or("no line")?.clone();
@@ -179,8 +181,8 @@ fn usage_is_correct_after_restarting_on_the_other_servers_data() -> TestResult {
         server.start_again_as(second)?;
         let mut steps = ProbeScript::new(&server)?;
         steps.get("/zookeeper/quota/p/zookeeper_stats")?;
-        let figures = |line: &str| line.split_once("Ok ").map(|(_, record)| record.to_owned());
-        assert_eq!(figures(&steps.lines()[0]), figures(&before), "{}", server.log_tail());
+        let usage = |line: &str| line.split_once("Ok ").map(|(_, record)| record.to_owned());
+        assert_eq!(usage(&steps.lines()[0]), usage(&before), "{}", server.log_tail());
         assert!(!server.log().to_lowercase().contains("digest mismatch"), "{}", server.log_tail());
         steps.create("/p/after", "the restart, and too long")?;
         assert!(steps.lines()[1].contains("QuotaExceeded"), "{:?}", steps.lines());
@@ -192,7 +194,7 @@ fn usage_is_correct_after_restarting_on_the_other_servers_data() -> TestResult {
 #[test]
 fn zookeeper_shell_sets_lists_and_deletes_quotas_on_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let server = Server::start_with(Software::menagerie()?, &[ENFORCED[0], LONG_SESSIONS])?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[ENFORCED[0], LONG_SESSIONS])?;
     let shell = |words: &[&str]| zookeeper.java_command(&server.connect_string(), words);
     let mut steps = ProbeScript::new(&server)?;
     steps.create("/p", "123")?;

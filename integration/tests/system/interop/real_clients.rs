@@ -3,47 +3,47 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
 #[test]
 fn java_shell_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    java_shell_session(&zookeeper, &Server::start(Software::menagerie()?)?)
+    java_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
 }
 
 #[test]
 fn java_shell_with_zookeeper() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    java_shell_session(&zookeeper, &Server::start(Software::ZooKeeper(zookeeper.clone()))?)
+    java_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::ZooKeeper(zookeeper.clone()))?)
 }
 
 #[test]
 fn c_shell_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    c_shell_session(&zookeeper, &Server::start(Software::menagerie()?)?)
+    c_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
 }
 
 #[test]
 fn c_shell_with_zookeeper() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    c_shell_session(&zookeeper, &Server::start(Software::ZooKeeper(zookeeper.clone()))?)
+    c_shell_session(&zookeeper, &ServerProcess::start(ServerSoftware::ZooKeeper(zookeeper.clone()))?)
 }
 
 #[test]
 fn transactions_with_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    transactions(&zookeeper, &Server::start(Software::menagerie()?)?)
+    check_multi_session(&zookeeper, &ServerProcess::start(ServerSoftware::menagerie()?)?)
 }
 
 #[test]
 fn transactions_with_zookeeper() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    transactions(&zookeeper, &Server::start(Software::ZooKeeper(zookeeper.clone()))?)
+    check_multi_session(&zookeeper, &ServerProcess::start(ServerSoftware::ZooKeeper(zookeeper.clone()))?)
 }
 
-fn java_shell_session(zookeeper: &ZooKeeperInstall, server: &Server) -> TestResult {
+fn java_shell_session(zookeeper: &ZooKeeperInstall, server: &ServerProcess) -> TestResult {
     let mut shell = zookeeper.java_shell(&server.connect_string())?;
     shell.send_and_expect("create /p hello", "Created /p\n")?;
     shell.send_and_expect("create -e /e mine", "Created /e\n")?;
@@ -90,7 +90,7 @@ fn java_shell_session(zookeeper: &ZooKeeperInstall, server: &Server) -> TestResu
 /// Waits for the shell to exit, and checks that its ephemeral znodes were deleted with its session.
 fn quit_and_check_ephemeral(
     zookeeper: &ZooKeeperInstall,
-    server: &Server,
+    server: &ServerProcess,
     shell: InteractiveProcess,
     expected_children: &str,
 ) -> TestResult {
@@ -101,7 +101,7 @@ fn quit_and_check_ephemeral(
     Ok(())
 }
 
-fn c_shell_session(zookeeper: &ZooKeeperInstall, server: &Server) -> TestResult {
+fn c_shell_session(zookeeper: &ZooKeeperInstall, server: &ServerProcess) -> TestResult {
     let mut shell = zookeeper.c_shell(&server.connect_string())?;
     shell.send_and_expect("create /p", "[/p]: rc = 0\n\tname = /p\n")?;
     shell.send_and_expect("create2 +e /e", "ephemeralOwner = ")?;
@@ -134,7 +134,7 @@ fn c_shell_session(zookeeper: &ZooKeeperInstall, server: &Server) -> TestResult 
 
 /// Expected output of `MultiSession.java`. In a failed multi, operations before the failing one report error 0, and
 /// operations after it report -2 (not executed).
-const TRANSACTIONS: &str = "
+const EXPECTED_MULTI_OUTPUT: &str = "
 # four kinds
 created /multi
 created /multi/e
@@ -179,8 +179,8 @@ error -101
 closed
 ";
 
-fn transactions(zookeeper: &ZooKeeperInstall, server: &Server) -> TestResult {
+fn check_multi_session(zookeeper: &ZooKeeperInstall, server: &ServerProcess) -> TestResult {
     let lines = zookeeper.multi_session(&server.connect_string())?.join("\n");
-    assert_eq!(lines, TRANSACTIONS.trim());
+    assert_eq!(lines, EXPECTED_MULTI_OUTPUT.trim());
     Ok(())
 }

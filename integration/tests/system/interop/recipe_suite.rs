@@ -4,12 +4,13 @@
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
-use menagerie_integration::harness::cargo::{self, Executable};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::cargo::{self, BuiltExecutable};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, workspace};
 
-/// The recipe tests use a one-minute session timeout, which exceeds the default maximum of twenty ticks.
+/// Server settings for the recipe tests. They use TTL znodes, and a one-minute session timeout that exceeds the default
+/// maximum of twenty ticks.
 const SETTINGS: [(&str, &str); 2] = [("extendedTypesEnabled", "true"), ("maxSessionTimeout", "60000")];
 
 /// Name prefix of the tests for failure scenarios known from other recipe libraries.
@@ -18,8 +19,8 @@ const SCENARIO_PREFIX: &str = "scenario_";
 /// A test's name and the reason for skipping it.
 type SkippedTest = (&'static str, &'static str);
 
-/// Tests that start their own service or need none. They ignore the selected service, so running them again adds
-/// nothing.
+/// Recipe tests that are not rerun here. They start their own service or need none, so they ignore the selected
+/// service.
 const SKIPPED_TESTS: [SkippedTest; 9] = [
     (
         "handover::lock_handover_wakes_one_waiter_and_costs_two_requests",
@@ -38,13 +39,13 @@ const SKIPPED_TESTS: [SkippedTest; 9] = [
     ("testing::clock_cannot_be_stopped_on_a_multi_thread_runtime", "needs no service"),
 ];
 
-/// Serialises the runs, because each one uses all cores.
+/// Serialises the runs of the recipe test binary, because each one uses all cores.
 static RUN_LOCK: Mutex<()> = Mutex::new(());
 
 #[test]
 fn recipe_scenarios_pass_on_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let server = Server::start_with(zookeeper, &SETTINGS)?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let server = ServerProcess::start_with(zookeeper, &SETTINGS)?;
     run_scenarios(("MENAGERIE_TEST_CONNECT", &server.connect_string()))
 }
 
@@ -56,8 +57,8 @@ fn recipe_scenarios_pass_on_embedded_ensembles() -> TestResult {
 #[test]
 #[ignore = "takes minutes and needs an idle machine, as some tests count requests; run it with `just recipe-suite`"]
 fn all_recipe_tests_pass_on_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let server = Server::start_with(zookeeper, &SETTINGS)?;
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let server = ServerProcess::start_with(zookeeper, &SETTINGS)?;
     run_all(("MENAGERIE_TEST_CONNECT", &server.connect_string()))
 }
 
@@ -111,16 +112,16 @@ fn test_sources() -> TestResult<String> {
     for file in workspace::files("recipes/tests", "rs")? {
         text += &workspace::read(file)?;
     }
-    for (test, why) in SKIPPED_TESTS {
+    for (test, reason) in SKIPPED_TESTS {
         let name = test.rsplit(':').next().unwrap_or(test);
-        assert!(text.contains(&format!("fn {name}()")), "there is no test {test}, which {why}");
+        assert!(text.contains(&format!("fn {name}()")), "there is no test {test}, which {reason}");
     }
     Ok(text)
 }
 
 /// Builds the recipe test binary. `--workspace` resolves features as `cargo test --workspace` does, so existing build
 /// artifacts are reused.
-fn program() -> TestResult<Executable> {
+fn program() -> TestResult<BuiltExecutable> {
     let built = cargo::executables(&["test", "--no-run", "--workspace", "--test", "it"])?;
     let found = built.into_iter().find(|program| program.source.ends_with("recipes/tests/it.rs"));
     Ok(found.ok_or("cargo did not build the recipe test binary")?)

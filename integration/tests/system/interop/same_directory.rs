@@ -3,30 +3,31 @@
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::walk::{read_tree, restart_and_compare};
 use menagerie_integration::{LONG_SESSION, TestResult};
 
-/// A low `snapCount` produces snapshots and several log files in a small test. TTL znodes are disabled by default.
+/// Server settings. A low `snapCount` produces snapshots and several log files in a small test, and TTL znodes must be
+/// enabled explicitly.
 const SETTINGS: &[(&str, &str)] =
     &[("snapCount", "60"), ("maxSessionTimeout", "60000"), ("extendedTypesEnabled", "true")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_serves_a_menagerie_directory_and_hands_it_back() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    alternate_servers(&[Software::menagerie()?, zookeeper, Software::menagerie()?]).await
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    alternate_servers(&[ServerSoftware::menagerie()?, zookeeper, ServerSoftware::menagerie()?]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_serves_a_zookeeper_directory_and_hands_it_back() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    alternate_servers(&[zookeeper.clone(), Software::menagerie()?, zookeeper]).await
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    alternate_servers(&[zookeeper.clone(), ServerSoftware::menagerie()?, zookeeper]).await
 }
 
-async fn alternate_servers(softwares: &[Software]) -> TestResult {
+async fn alternate_servers(softwares: &[ServerSoftware]) -> TestResult {
     let [first, others @ ..] = softwares else { return Err("the list of servers is empty".into()) };
-    let mut server = Server::start_with(first.clone(), SETTINGS)?;
+    let mut server = ServerProcess::start_with(first.clone(), SETTINGS)?;
     let session = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
     session.create("/ephemeral", "of a session that lives on", CreateMode::Ephemeral).await?;
     write(&session, "turn-0").await?;
@@ -49,7 +50,8 @@ async fn alternate_servers(softwares: &[Software]) -> TestResult {
     Ok(())
 }
 
-/// Creates every kind of znode and makes every kind of change, with enough transactions to roll the log.
+/// Writes a varied history under `folder`, with enough transactions to roll the log. It includes sequential, ephemeral,
+/// container and TTL znodes, data and ACL changes, a delete, and a successful and a failed multi.
 async fn write(client: &Client, folder: &str) -> TestResult {
     let folder = format!("/{folder}");
     client.create(&folder, "", CreateMode::Persistent).await?;

@@ -4,25 +4,25 @@
 use bytes::BytesMut;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
-    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathOnly, PathRequest, PathVersion,
-    ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
+    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathRequest,
+    PathVersionRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::{ProbeScript, compare};
-use menagerie_integration::harness::raw::{Empty, create_request, set_data_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::raw::{EmptyBody, create_request, set_data_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
-/// Super-user digest for the credentials `super:secret`.
+/// The server setting that makes the credentials `super:secret` the super user.
 const SUPER: (&str, &str) = ("DigestAuthenticationProvider.superDigest", "super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
 const EXTENDED: (&str, &str) = ("extendedTypesEnabled", "true");
 
 /// A request body that is encoded as exactly these bytes.
-struct RawBody(&'static [u8]);
+struct RawRequestBody(&'static [u8]);
 
-impl Encode for RawBody {
+impl Encode for RawRequestBody {
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(self.0);
     }
@@ -38,18 +38,22 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
         let lines = compare(&[("reconfigEnabled", reconfig_enabled)], |steps| {
             let request = ReconfigRequest { joining: Some("server.2=a:1:2;3".into()), ..Default::default() };
             steps.send("reconfig", OpCode::Reconfig, &request)?;
-            steps.send("reconfig cut short", OpCode::Reconfig, &RawBody(&[0, 0]))?;
+            steps.send("reconfig cut short", OpCode::Reconfig, &RawRequestBody(&[0, 0]))?;
             for (label, token) in [("no", None), ("an empty", Some("")), ("some", Some("token"))] {
                 let token = SaslToken { token: token.map(Into::into) };
                 steps.send(&format!("sasl with {label} token"), OpCode::Sasl, &token)?;
             }
             steps.create("/alive", "")?;
             for code in [0, 10, 23, 50, 99, 108, 1000, -1, -2, -12] {
-                steps.send_expecting_close(&format!("op {code}"), code, &Empty)?;
+                steps.send_expecting_close(&format!("op {code}"), code, &EmptyBody)?;
             }
             let auth = OpCode::Auth.code();
-            steps.send_expecting_close("auth cut short", auth, &RawBody(&[0, 0]))?;
-            steps.send_expecting_close("auth without data", auth, &RawBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"))
+            steps.send_expecting_close("auth cut short", auth, &RawRequestBody(&[0, 0]))?;
+            steps.send_expecting_close(
+                "auth without data",
+                auth,
+                &RawRequestBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"),
+            )
         })?;
         let refusal = if reconfig_enabled == "true" { "Unimplemented" } else { "ReconfigDisabled" };
         assert_eq!(lines[0], format!("reconfig: 2 {refusal}"));
@@ -57,7 +61,8 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
     Ok(())
 }
 
-/// Tries every combination of create opcode and flags, with TTL znodes enabled and disabled.
+/// Sends each create opcode with valid and invalid flags and TTLs, once with TTL znodes disabled and once with them
+/// enabled.
 #[test]
 fn every_kind_of_create_matches_zookeeper() -> TestResult {
     for settings in [&[][..], &[EXTENDED]] {
@@ -83,7 +88,7 @@ fn every_kind_of_create_matches_zookeeper() -> TestResult {
                 steps.create(&format!("{parent}/child"), "")?;
                 steps.get(parent)?;
             }
-            multis_of_kinds(steps)
+            send_create_multis(steps)
         })?;
     }
     Ok(())
@@ -97,7 +102,7 @@ fn ttl_request(path: &str, flags: i32, ttl_ms: i64) -> CreateTtlRequest {
     CreateTtlRequest { path: path.into(), data: None, acl: Acl::open(), flags, ttl_ms }
 }
 
-fn multis_of_kinds(steps: &mut ProbeScript) -> TestResult {
+fn send_create_multis(steps: &mut ProbeScript) -> TestResult {
     let create = |op, path: &str, flags| MultiOp::Create(op, CreateRequest { flags, ..create_request(path, "x") });
     let ttl = |path: &str, flags, ttl_ms| MultiOp::CreateTtl(ttl_request(path, flags, ttl_ms));
     let multis = [
@@ -229,7 +234,8 @@ fn digest_provider_settings_match_zookeeper() -> TestResult {
     Ok(())
 }
 
-/// Runs every operation, alone and in a multi, on znodes whose ACLs grant exactly one permission or all but one.
+/// Runs reads, writes and multis on znodes whose ACLs grant no permission, exactly one, all but one, or all. The
+/// replies must match ZooKeeper's.
 #[test]
 fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
     let permission_sets = [0, 1, 2, 4, 8, 16, 30, 29, 27, 23, 15, 31];
@@ -258,9 +264,9 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
 
 fn run_every_op(steps: &mut ProbeScript, path: &str) -> TestResult {
     let read = PathRequest { path: path.into(), watch: false };
-    let only = PathOnly { path: path.into() };
-    let (child, none, made) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
-    let at = |path: &str, version| PathVersion { path: path.into(), version };
+    let only = PathRecord { path: path.into() };
+    let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
+    let at = |path: &str, version| PathVersionRequest { path: path.into(), version };
     steps.get(path)?;
     steps.get_acl(path)?;
     steps.send(&format!("children {path}"), OpCode::GetChildren, &read)?;
@@ -274,14 +280,14 @@ fn run_every_op(steps: &mut ProbeScript, path: &str) -> TestResult {
         &SetDataRequest { version: 77, ..set_data_request(path, "") },
     )?;
     steps.create(&child, "")?;
-    steps.create(&made, "")?;
-    steps.delete(&made)?;
+    steps.create(&created, "")?;
+    steps.delete(&created)?;
     steps.delete(&none)?;
     let set_acl = SetAclRequest { path: path.into(), acl: Acl::open(), version: 99 };
     steps.send(&format!("stale setACL {path}"), OpCode::SetAcl, &set_acl)?;
     for ops in [
         vec![MultiOp::Check(at(path, -1)), MultiOp::SetData(set_data_request(path, "newer"))],
-        vec![MultiOp::Create(OpCode::Create, create_request(&made, "")), MultiOp::Delete(at(&made, -1))],
+        vec![MultiOp::Create(OpCode::Create, create_request(&created, "")), MultiOp::Delete(at(&created, -1))],
         vec![MultiOp::Check(at(path, 99))],
     ] {
         steps.send(&format!("multi {path}"), OpCode::Multi, &MultiRequest { ops })?;
@@ -294,35 +300,35 @@ fn run_every_op(steps: &mut ProbeScript, path: &str) -> TestResult {
 /// `closeSessionTxn` on or off.
 #[test]
 fn transaction_logs_have_the_same_size_as_zookeepers() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let settings = [("digest.enabled", "false"), ("closeSessionTxn.enabled", "false"), ("digest.enabled", "true")];
     let mut lengths = Vec::new();
     for setting in settings {
-        let length = |software: Software| -> TestResult<usize> {
-            let mut server = Server::start_with(software, &[setting])?;
+        let length = |software: ServerSoftware| -> TestResult<usize> {
+            let mut server = ServerProcess::start_with(software, &[setting])?;
             let mut steps = ProbeScript::new(&server)?;
             steps.create("/a", "some data")?;
             let ephemeral = CreateRequest { flags: 1, ..create_request("/a/ephemeral", "") };
             steps.send("ephemeral", OpCode::Create, &ephemeral)?;
             steps.set("/none", "")?;
             steps.set("/a", "other data")?;
-            steps.send_expecting_close("close", OpCode::CloseSession.code(), &Empty)?;
+            steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)?;
             steps.delete("/a")?;
             server.kill()?;
             log_bytes(&server)
         };
-        let (menagerie_bytes, zookeeper_bytes) = (length(Software::menagerie()?)?, length(zookeeper.clone())?);
+        let (menagerie_bytes, zookeeper_bytes) = (length(ServerSoftware::menagerie()?)?, length(zookeeper.clone())?);
         assert_eq!(menagerie_bytes, zookeeper_bytes, "{setting:?}");
         lengths.push(menagerie_bytes);
     }
-    // Digests add twelve bytes to nearly every transaction, which is more than `closeSessionTxn` adds for one session's
-    // paths.
+    // Disabling digests must shrink the log more than disabling `closeSessionTxn`. A digest adds twelve bytes to nearly
+    // every transaction, whereas `closeSessionTxn` adds only one session's ephemeral paths.
     assert!(lengths[0] < lengths[1] && lengths[1] < lengths[2], "{lengths:?}");
     Ok(())
 }
 
 /// Returns the total length of the server's transaction logs, without their trailing zero padding.
-fn log_bytes(server: &Server) -> TestResult<usize> {
+fn log_bytes(server: &ServerProcess) -> TestResult<usize> {
     let mut bytes = 0;
     for file in offline::files(&server.data_dir(), "log.")? {
         bytes += std::fs::read(file)?.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use std::process::Command;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{self, Profile};
+use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
 /// Output of the `printwatches` command that is sent after every step to mark the end of that step's output.
@@ -28,8 +28,13 @@ const fn same(line: &'static str) -> ShellStep {
     ShellStep { line, differs: None }
 }
 
-const fn differs(line: &'static str, zookeeper: &'static str, menagerie: &'static str, why: &'static str) -> ShellStep {
-    ShellStep { line, differs: Some((zookeeper, menagerie, why)) }
+const fn differs(
+    line: &'static str,
+    zookeeper: &'static str,
+    menagerie: &'static str,
+    reason: &'static str,
+) -> ShellStep {
+    ShellStep { line, differs: Some((zookeeper, menagerie, reason)) }
 }
 
 const SCRIPT: &[ShellStep] = &[
@@ -67,12 +72,12 @@ const SCRIPT: &[ShellStep] = &[
     same("stat /none"),
     same("create /empty"),
     differs("get /empty", "null", "", "null data is printed as empty; the text `null` could be mistaken for data"),
-    // The command syntax of ZooKeeper 3.4.
+    // Commands in the syntax of ZooKeeper 3.4.
     same("ls /a watch"),
     same("get /a watch"),
     same("stat /a watch"),
     same("set /a changed"),
-    // ACLs.
+    // ACL and authentication commands.
     same("getAcl /a"),
     same("getAcl -s /a"),
     same("getAcl /none"),
@@ -89,14 +94,14 @@ const SCRIPT: &[ShellStep] = &[
     same("getAcl /bob"),
     same("create /readonly x world:anyone:r"),
     same("set /readonly y"),
-    // Ephemeral znodes, child counts and `sync`.
+    // Commands for ephemeral znodes and child counts, and `sync`.
     same("getEphemerals"),
     same("getEphemerals /a"),
     same("getAllChildrenNumber /a"),
     same("getAllChildrenNumber /"),
     same("getAllChildrenNumber /none"),
     same("sync /a"),
-    // Quotas.
+    // Quota commands.
     same("listquota /a"),
     same("setquota -n 5 /a"),
     same("listquota /a"),
@@ -130,12 +135,12 @@ const SCRIPT: &[ShellStep] = &[
     same("setquota -n 3 /a/b"),
     same("setquota -n 3 /a"),
     same("delquota /a/b"),
-    // Ensemble configuration.
+    // Commands for the ensemble configuration.
     same("config"),
     same("config -c"),
     same("config -s"),
     same("reconfig -add server.2=127.0.0.1:2001:3001;2181"),
-    // Watches.
+    // Commands that add and remove watches.
     same("removewatches /a/b"),
     same("create /w x"),
     same("addWatch -m PERSISTENT /w"),
@@ -144,7 +149,7 @@ const SCRIPT: &[ShellStep] = &[
     same("removewatches /w -a"),
     same("stat -w /w"),
     same("delete /w"),
-    // Deleting.
+    // Delete commands, followed by the history commands and malformed input.
     same("delete /a"),
     same("delete -v 7 /a/b"),
     same("delete /none"),
@@ -168,7 +173,8 @@ const SCRIPT: &[ShellStep] = &[
         "Menagerie suggests the correct path",
     ),
     same("close"),
-    // ZooKeeper prints one of its two messages for the `printwatches` marker command.
+    // After `close`, ZooKeeper's shell prints `Not connected` twice: once for the step and once for the `printwatches`
+    // marker command.
     differs(
         "ls /",
         "Not connected\nNot connected",
@@ -180,34 +186,34 @@ const SCRIPT: &[ShellStep] = &[
 #[test]
 fn shells_print_the_same_against_zookeeper() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let software = Software::ZooKeeper(zookeeper.clone());
+    let software = ServerSoftware::ZooKeeper(zookeeper.clone());
     compare(&zookeeper, &software)
 }
 
 #[test]
 fn shells_print_the_same_against_menagerie() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    compare(&zookeeper, &Software::menagerie()?)
+    compare(&zookeeper, &ServerSoftware::menagerie()?)
 }
 
 /// With a single command as arguments, both shells must agree on success or failure in their exit status.
 #[test]
 fn shells_agree_on_the_exit_status_of_a_single_command() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let server = Server::start(Software::menagerie()?)?;
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     for args in [&["ls", "/"][..], &["get", "/none"], &["frobnicate"], &["set", "/none"]] {
         let java = zookeeper.java_shell_command(&server.connect_string()).args(args).output()?;
-        let mut menagerie = binary::binary(Profile::Dev)?.command();
+        let mut menagerie = binary::binary(CargoProfile::Dev)?.command();
         let menagerie = menagerie.args(["cli", "-server", &server.connect_string()]).args(args).output()?;
         assert_eq!(java.status.success(), menagerie.status.success(), "{args:?}: {java:?} {menagerie:?}");
     }
     Ok(())
 }
 
-fn compare(zookeeper: &ZooKeeperInstall, software: &Software) -> TestResult {
-    let java = play(software, |hosts| Ok(zookeeper.java_shell_command(hosts)))?;
-    let menagerie = play(software, |hosts| {
-        let mut command = binary::binary(Profile::Dev)?.command();
+fn compare(zookeeper: &ZooKeeperInstall, software: &ServerSoftware) -> TestResult {
+    let java = run_script(software, |hosts| Ok(zookeeper.java_shell_command(hosts)))?;
+    let menagerie = run_script(software, |hosts| {
+        let mut command = binary::binary(CargoProfile::Dev)?.command();
         command.args(["cli", "-server", hosts]);
         Ok(command)
     })?;
@@ -215,8 +221,8 @@ fn compare(zookeeper: &ZooKeeperInstall, software: &Software) -> TestResult {
     for (step, (java, menagerie)) in SCRIPT.iter().zip(java.outputs.iter().zip(&menagerie.outputs)) {
         let (expected, is_right) = match step.differs {
             None => (String::from("the same"), java == menagerie),
-            Some((zookeeper, other, why)) => {
-                (format!("{zookeeper:?} and {other:?}, because {why}"), java == zookeeper && menagerie == other)
+            Some((zookeeper, other, reason)) => {
+                (format!("{zookeeper:?} and {other:?}, because {reason}"), java == zookeeper && menagerie == other)
             }
         };
         if !is_right {
@@ -236,22 +242,25 @@ struct ShellOutput {
     events: Vec<String>,
 }
 
-fn play(software: &Software, shell: impl FnOnce(&str) -> std::io::Result<Command>) -> TestResult<ShellOutput> {
-    let server = Server::start_with(software.clone(), &[("extendedTypesEnabled", "true")])?;
-    let mut dialogue = InteractiveProcess::start(merge_stderr(&shell(&server.connect_string())?))?;
+fn run_script(
+    software: &ServerSoftware,
+    shell: impl FnOnce(&str) -> std::io::Result<Command>,
+) -> TestResult<ShellOutput> {
+    let server = ServerProcess::start_with(software.clone(), &[("extendedTypesEnabled", "true")])?;
+    let mut process = InteractiveProcess::start(merge_stderr(&shell(&server.connect_string())?))?;
     let mut outputs = Vec::new();
     let mut events = Vec::new();
-    dialogue.send_and_expect("printwatches", END_MARKER)?;
+    process.send_and_expect("printwatches", END_MARKER)?;
     // ZooKeeper's shell may not be connected yet. This first request waits for the connection.
-    dialogue.send_and_expect("ls /", "[zookeeper]\n")?;
+    process.send_and_expect("ls /", "[zookeeper]\n")?;
     for step in SCRIPT {
-        dialogue.send_line(step.line)?;
-        let printed = dialogue.send_and_expect("printwatches", END_MARKER)?;
+        process.send_line(step.line)?;
+        let printed = process.send_and_expect("printwatches", END_MARKER)?;
         let printed = printed.strip_suffix(END_MARKER).unwrap_or_default();
         outputs.push(normalize(printed, &mut events));
     }
-    dialogue.send_line("quit")?;
-    let (_, transcript) = dialogue.finish()?;
+    process.send_line("quit")?;
+    let (_, transcript) = process.finish()?;
     // Events that arrived after the last reply are at the end of the transcript.
     let rest = transcript.rsplit(END_MARKER).next().unwrap_or_default();
     normalize(rest, &mut events);
@@ -268,7 +277,7 @@ fn merge_stderr(command: &Command) -> Command {
     shell
 }
 
-/// Removes the parts of a shell's output that may differ, and moves watch events into `events`.
+/// Removes the parts of a shell's output that may differ between the shells, and moves watch events into `events`.
 fn normalize(printed: &str, events: &mut Vec<String>) -> String {
     let mut lines = Vec::new();
     for line in printed.lines().map(|line| line.strip_prefix("error: ").unwrap_or(line)) {
@@ -297,7 +306,7 @@ fn normalize(printed: &str, events: &mut Vec<String>) -> String {
 fn mask_numbers(line: &str) -> String {
     let Some((name, value)) = line.split_once(" = ") else { return sort_paths(line) };
     let blanked = match name {
-        "ctime" | "mtime" => value.chars().map(shape).collect(),
+        "ctime" | "mtime" => value.chars().map(mask_char).collect(),
         "cZxid" | "mZxid" | "pZxid" | "ephemeralOwner" if value != "0x0" => "0x…".to_owned(),
         _ => return line.to_owned(),
     };
@@ -312,7 +321,7 @@ fn sort_paths(line: &str) -> String {
     format!("[/{}]", paths.join(", /"))
 }
 
-fn shape(c: char) -> char {
+fn mask_char(c: char) -> char {
     match c {
         '0'..='9' => '0',
         'a'..='z' => 'a',

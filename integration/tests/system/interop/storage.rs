@@ -11,8 +11,8 @@ use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline::{files, run, run_json};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::walk::{read_tree, restart_and_compare};
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::harness::{four_letter, process};
@@ -20,9 +20,9 @@ use serde_json::Value;
 
 /// Session timeout, long enough to walk the large tree twice in a debug build.
 const SESSION_TIMEOUT: Duration = Duration::from_mins(10);
-/// Number of creates in one multi.
+/// Number of znodes that `write` creates in one multi.
 const BATCH: usize = 100;
-/// Number of transactions written per batch.
+/// Number of transactions that `write` makes per batch of znodes: the multi and six further requests.
 const BATCH_TXNS: usize = 7;
 
 fn znodes() -> TestResult<usize> {
@@ -40,11 +40,11 @@ fn settings(snap_count: &str) -> [(&str, &str); 4] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_server_recovers_the_same_tree_from_the_others_files() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
-    let (menagerie, count) = (Software::menagerie()?, znodes()?);
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    let (menagerie, count) = (ServerSoftware::menagerie()?, znodes()?);
     // Choose `snapCount` so that there are several snapshots with logs between them.
     let snap_count = (count / BATCH * BATCH_TXNS / 4).max(10).to_string();
-    let mut server = Server::start_with(zookeeper.clone(), &settings(&snap_count))?;
+    let mut server = ServerProcess::start_with(zookeeper.clone(), &settings(&snap_count))?;
     let session = Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT).connect().await?;
     write(&session, "/reference", count).await?;
     let before = read_tree(&session).await?;
@@ -84,8 +84,8 @@ async fn each_server_recovers_the_same_tree_from_the_others_files() -> TestResul
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_dump_matches_zookeepers_formatter() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    for software in [Software::ZooKeeper(zookeeper.clone()), Software::menagerie()?] {
-        let mut server = Server::start_with(software, &settings("10"))?;
+    for software in [ServerSoftware::ZooKeeper(zookeeper.clone()), ServerSoftware::menagerie()?] {
+        let mut server = ServerProcess::start_with(software, &settings("10"))?;
         let session =
             Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT).connect().await?;
         write(&session, "/some", 5 * BATCH).await?;
@@ -135,7 +135,7 @@ fn diff_blocks(menagerie: &[String], expected: &[String]) -> String {
 ///
 /// ZooKeeper writes snapshots in the background under their final names, so stopping it too early leaves a partial
 /// file.
-fn wait_for_complete_snapshots(server: &Server, older: Option<&Path>) -> TestResult<PathBuf> {
+fn wait_for_complete_snapshots(server: &ServerProcess, older: Option<&Path>) -> TestResult<PathBuf> {
     let deadline = Instant::now() + Duration::from_mins(1);
     let mut before = Vec::new();
     loop {
@@ -189,17 +189,17 @@ fn check_files(data_dir: &Path, count: usize) -> TestResult<String> {
 }
 
 struct RebuiltSnapshot {
-    /// Keeps the temporary data directory alive.
-    _server: Server,
+    /// The stopped server, kept so that its temporary data directory is not deleted.
+    _server: ServerProcess,
     file: PathBuf,
     digest: String,
 }
 
 /// Starts `software` on only the transaction logs of `data_dir`, and returns the snapshot that it writes.
-fn rebuild_snapshot(software: &Software, data_dir: &Path, snap_count: &str) -> TestResult<RebuiltSnapshot> {
+fn rebuild_snapshot(software: &ServerSoftware, data_dir: &Path, snap_count: &str) -> TestResult<RebuiltSnapshot> {
     let mut settings = settings(snap_count).to_vec();
     settings.push(("snapshot.trust.empty", "true"));
-    let mut server = Server::start_from(software.clone(), &settings, &files(data_dir, "log.")?)?;
+    let mut server = ServerProcess::start_from(software.clone(), &settings, &files(data_dir, "log.")?)?;
     server.stop()?;
     let file = files(&server.data_dir(), "snapshot.")?.pop().ok_or("no snapshot was written")?;
     let found = run_json(&["snapshot", "verify"], &[&file])?;
@@ -207,12 +207,14 @@ fn rebuild_snapshot(software: &Software, data_dir: &Path, snap_count: &str) -> T
     Ok(RebuiltSnapshot { _server: server, file, digest })
 }
 
-/// Creates `count` znodes in multis below `top`, along with every kind of znode and every kind of change.
+/// Creates `count` znodes below `top`, in multis of `BATCH` creates. Each batch also adds container and TTL znodes, an
+/// ACL change, a delete and a failed multi.
 async fn write(client: &Client, top: &str, count: usize) -> TestResult {
     client.add_auth("digest", "super:test").await?;
     client.create(top, "", CreateMode::Persistent).await?;
     let owner = Id::new("digest", "amos:V8mWYo1CX8UFWzfOSIlfhCpyo0k=");
-    let own = vec![Acl { perms: Perms::ALL, id: owner }, Acl { perms: Perms::READ, id: Id::new("ip", "10.0.0.0/8") }];
+    let restricted_acl =
+        vec![Acl { perms: Perms::ALL, id: owner }, Acl { perms: Perms::READ, id: Id::new("ip", "10.0.0.0/8") }];
     for batch in 0..count / BATCH {
         let folder = format!("{top}/{batch:05}");
         let mut multi = client.multi().create(&folder, "", CreateMode::Persistent);
@@ -220,7 +222,11 @@ async fn write(client: &Client, top: &str, count: usize) -> TestResult {
             let data = vec![number as u8; number % 40];
             let path = format!("{folder}/z-");
             multi = match number % 50 {
-                0 => multi.create(&path, data, CreateOptions::from(CreateMode::PersistentSequential).acl(own.clone())),
+                0 => multi.create(
+                    &path,
+                    data,
+                    CreateOptions::from(CreateMode::PersistentSequential).acl(restricted_acl.clone()),
+                ),
                 1 => multi.create(&path, data, CreateMode::EphemeralSequential),
                 _ => multi.create(&path, data, CreateMode::PersistentSequential),
             };
@@ -231,7 +237,7 @@ async fn write(client: &Client, top: &str, count: usize) -> TestResult {
         client.create(&format!("{folder}/container/child"), "", CreateMode::Persistent).await?;
         let ttl = CreateOptions::from(CreateMode::PersistentWithTtl).ttl(Duration::from_hours(24));
         client.create(&format!("{folder}/ttl"), "t", ttl).await?;
-        client.set_acl(&format!("{folder}/ttl"), own.clone(), Version::Any).await?;
+        client.set_acl(&format!("{folder}/ttl"), restricted_acl.clone(), Version::Any).await?;
         client.delete(&format!("{folder}/z-0000000002"), Version::Any).await?;
         let failing = client.multi().delete(&folder, Version::Any).check(top, Version::Is(77)).commit().await;
         assert!(failing.is_err_and(|error| error.multi_failure().is_some()));

@@ -5,7 +5,7 @@
 //! tests do not cover several watch modes on one path, or `checkWatches` for them.
 
 use menagerie_core::wire::proto::{
-    AddWatchRequest, MultiOp, MultiRequest, PathRequest, PathVersion, SetAclRequest, SetWatches, SetWatches2,
+    AddWatchRequest, MultiOp, MultiRequest, PathRequest, PathVersionRequest, SetAclRequest, SetWatches, SetWatches2,
     WatchesRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid};
@@ -21,7 +21,8 @@ fn add_watch(steps: &mut ProbeScript, path: &str, mode: i32) -> TestResult {
     steps.send(&format!("addWatch {mode} {path}"), OpCode::AddWatch, &AddWatchRequest { path: path.into(), mode })
 }
 
-/// Performs every kind of write on `path`, a child and a grandchild, and records the events after each write.
+/// Sets the data and ACL of `path`, creates, sets and deletes a child and a grandchild, and recreates `path`. Records
+/// the watch events after each write.
 fn write_everything(steps: &mut ProbeScript, path: &str) -> TestResult {
     let (child, grandchild) = (format!("{path}/child"), format!("{path}/child/grandchild"));
     steps.set(path, "1")?;
@@ -87,10 +88,10 @@ fn every_write_triggers_the_same_events_as_on_zookeeper() -> TestResult {
 fn multi_triggers_events_in_order_and_failed_multi_triggers_none() -> TestResult {
     let lines = compare(&[], |steps| {
         add_watch(steps, "/", 1)?;
-        let gone = |path: &str| MultiOp::Delete(PathVersion { path: path.into(), version: -1 });
+        let gone = |path: &str| MultiOp::Delete(PathVersionRequest { path: path.into(), version: -1 });
         let made = |path: &str| MultiOp::Create(OpCode::Create, create_request(path, ""));
         let set = |path: &str| MultiOp::SetData(set_data_request(path, "x"));
-        let stale = MultiOp::Check(PathVersion { path: "/m".into(), version: 9 });
+        let stale = MultiOp::Check(PathVersionRequest { path: "/m".into(), version: 9 });
         for ops in [
             vec![made("/m"), set("/m"), made("/m/x"), gone("/m/x"), gone("/m")],
             vec![made("/m"), set("/m"), stale],

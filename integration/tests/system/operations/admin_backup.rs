@@ -4,17 +4,17 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
-use menagerie_integration::harness::ensemble::Member;
+use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::http::{self, HttpPort, HttpResponse, SUPER_USER};
+use menagerie_integration::harness::http::{self, AdminPort, HttpResponse, SUPER_USER};
 use menagerie_integration::harness::offline::{self, ToolOutput};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> TestResult {
-    let (home, (plan, ports)) = (tempfile::tempdir()?, http::three_members()?);
-    let mut old = plan.dynamic().set("snapCount", "1000").start()?;
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let mut old = builder.dynamic().set("snapCount", "1000").start()?;
     let (client, mut load) = (old.connect().await?, JoinSet::new());
     for writer in 0..8 {
         load.spawn(write_forever(client.clone(), writer));
@@ -32,8 +32,8 @@ async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> Te
         println!("backup at {zxid}: digest {digest} matches the log, which ends at {last}");
     }
 
-    let (plan, ports) = http::three_members()?;
-    let mut new = plan.dynamic().prepare()?;
+    let (builder, ports) = http::three_members()?;
+    let mut new = builder.dynamic().prepare()?;
     for member in new.members() {
         assert_eq!(restore(&backups[1].file, member, &[])?.code, 0);
     }
@@ -65,8 +65,8 @@ async fn restore_never_mixes_two_histories() -> TestResult {
     // A member restored from the wrong backup must end up with the majority's data, whichever backup has the higher
     // zxid.
     for (right, wrong, znodes) in [(&first, &second, 6), (&second, &first, 7)] {
-        let (plan, ports) = http::three_members()?;
-        let mut ensemble = plan.prepare()?;
+        let (builder, ports) = http::three_members()?;
+        let mut ensemble = builder.prepare()?;
         for id in [1, 2] {
             assert_eq!(restore(&right.file, ensemble.member(id), &["--without-ephemerals"])?.code, 0);
         }
@@ -115,15 +115,15 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restoring_a_running_ensemble_requires_force_and_reaches_all_members() -> TestResult {
-    let (plan, ports) = http::three_members()?;
-    let mut ensemble = plan.start()?;
+    let (builder, ports) = http::three_members()?;
+    let mut ensemble = builder.start()?;
     let client = ensemble.connect_to(&[1]).await?;
     create_with_retry(&client, "/before").await?;
     let file = snapshot(ports[0], "")?.body;
     create_with_retry(&client, "/after").await?;
     assert_eq!(upload(ports[0], "", &file)?.status, 409);
     assert_eq!(upload(ports[0], "?force=true", &file)?.status, 200);
-    // The first restored member may have been elected already.
+    // The first restored member may already be the leader, in which case the second member needs no restore.
     let second = upload(ports[1], "?force=true", &file)?;
     assert!(second.status == 200 || second.text().contains("no action is needed"), "{}", second.text());
     ensemble.wait("the new history", |all| {
@@ -136,7 +136,7 @@ async fn restoring_a_running_ensemble_requires_force_and_reaches_all_members() -
     for member in ensemble.members() {
         assert_eq!(znodes(&member.connect_string()).await?, ["before", "zookeeper"]);
     }
-    // A member without a leader cannot know whether the others have one, so it still requires `force`.
+    // A member without a leader cannot know whether the other members have one, so a restore still requires `force`.
     ensemble.kill_members(&[2, 3])?;
     ports[0].wait("/readyz", |reply| reply.status == 503)?;
     assert!(upload(ports[0], "", &file)?.text().contains("?force=true"));
@@ -164,7 +164,7 @@ struct BackupFile {
     digest: u64,
 }
 
-fn backup(http: HttpPort, home: &tempfile::TempDir) -> TestResult<BackupFile> {
+fn backup(http: AdminPort, home: &tempfile::TempDir) -> TestResult<BackupFile> {
     let (auth, file) =
         (home.path().join("auth"), home.path().join(format!("backup-{}", home.path().read_dir()?.count())));
     std::fs::write(&auth, format!("{SUPER_USER}\n"))?;
@@ -175,15 +175,15 @@ fn backup(http: HttpPort, home: &tempfile::TempDir) -> TestResult<BackupFile> {
     Ok(BackupFile { file, zxid: after("zxid")?.to_owned(), digest: after("digest")?.parse()? })
 }
 
-fn restore(file: &Path, member: &Member, options: &[&str]) -> std::io::Result<ToolOutput> {
+fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Result<ToolOutput> {
     offline::run(&[&["restore"], options].concat(), &[file, &member.config_path()])
 }
 
-fn snapshot(http: HttpPort, query: &str) -> std::io::Result<HttpResponse> {
+fn snapshot(http: AdminPort, query: &str) -> std::io::Result<HttpResponse> {
     http.send("GET", &format!("/commands/snapshot{query}"), Some(SUPER_USER), &[])
 }
 
-fn upload(http: HttpPort, query: &str, file: &[u8]) -> std::io::Result<HttpResponse> {
+fn upload(http: AdminPort, query: &str, file: &[u8]) -> std::io::Result<HttpResponse> {
     http.send("POST", &format!("/commands/restore{query}"), Some(SUPER_USER), file)
 }
 
@@ -197,7 +197,7 @@ async fn znodes(hosts: &str) -> TestResult<Vec<String>> {
     Ok(names)
 }
 
-/// Creates, updates and deletes znodes in a loop. Errors are ignored, because failed requests are load too.
+/// Creates, updates and deletes znodes in a loop to generate load. Errors are ignored.
 async fn write_forever(client: Client, writer: u32) {
     for round in 0..u32::MAX {
         let path = |round: u32| format!("/{writer}-{round}");

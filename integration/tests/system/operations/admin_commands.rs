@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 /// znode `/e`, and had set `/` 130 times.
 const RECORDED: &str = include_str!("admin_commands.jsonl");
 
-/// Fields that Menagerie omits, grouped by the suffix of their parent field's name.
+/// Fields of ZooKeeper's replies that Menagerie omits, grouped by the suffix of their parent field's name.
 #[rustfmt::skip]
 const OMITTED_FIELDS: [(&str, &[&str]); 3] = [
     ("server_stats", &["non_mtlsremote_conn_count", "non_mtlslocal_conn_count"]),
@@ -19,7 +19,7 @@ const OMITTED_FIELDS: [(&str, &[&str]); 3] = [
     ("observers", &["remote_socket_address", "established", "queued_packets", "queued_packets_size", "packets_received", "packets_sent", "requests"]),
 ];
 
-/// Fields whose values depend only on the test's setup, and so must be equal.
+/// Fields whose values depend only on the test's setup, and so must equal ZooKeeper's recorded values.
 #[rustfmt::skip]
 const DETERMINISTIC_FIELDS: &[&str] = &[
     "command", "error", "tracemask", "read_only", "is_leader", "leader_ip", "node_count", "synced_observers", "server_state", "learner_type",
@@ -28,8 +28,8 @@ const DETERMINISTIC_FIELDS: &[&str] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_has_the_same_fields_as_zookeeper() -> TestResult {
-    let (plan, ports) = http::three_members()?;
-    let mut ensemble = plan.observer(3).dynamic().start()?;
+    let (builder, ports) = http::three_members()?;
+    let mut ensemble = builder.observer(3).dynamic().start()?;
     let leader = ensemble.wait_for_leader()?;
     let http = ports[usize::try_from(leader)? - 1];
     let client = ensemble.connect_to(&[leader]).await?;

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::PathRequest;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::http::{self, HttpPort, HttpResponse};
+use menagerie_integration::harness::http::{self, AdminPort, HttpResponse};
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::{process, requirement};
 use menagerie_integration::{TestResult, port, workspace};
 
-/// The queries come from the tables in the book, so the book cannot recommend a query that returns nothing.
+/// Runs the `PromQL` queries from the book's tables against an ensemble, so that the book cannot recommend a query that
+/// returns nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_prometheus_query_in_the_book_returns_a_value() -> TestResult {
     if Command::new("prometheus").arg("--version").output().is_err() {
@@ -21,9 +22,9 @@ async fn every_prometheus_query_in_the_book_returns_a_value() -> TestResult {
             "`prometheus` is not installed (Debian package `prometheus`)",
         )?);
     }
-    let (plan, ports) = http::three_members()?;
-    let mut ensemble = plan.start()?;
-    let prometheus = Prometheus::start(ports)?;
+    let (builder, ports) = http::three_members()?;
+    let mut ensemble = builder.start()?;
+    let prometheus = PrometheusProcess::start(ports)?;
     prometheus.values("count(menagerie_has_leader == 1) == 3")?;
 
     let leader = ensemble.wait_for_leader()?;
@@ -61,9 +62,9 @@ async fn every_prometheus_query_in_the_book_returns_a_value() -> TestResult {
 #[ignore = "benchmark: needs a release build in MENAGERIE_BINARY, an idle machine, and `ulimit -n 20000`"]
 fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> TestResult {
     const SESSIONS: u32 = 10_000;
-    let (plan, ports) = http::three_members()?;
+    let (builder, ports) = http::three_members()?;
     let mut ensemble =
-        plan.set("maxSessionTimeout", "3600000").set("tickTime", "2000").set("forceSync", "no").start()?;
+        builder.set("maxSessionTimeout", "3600000").set("tickTime", "2000").set("forceSync", "no").start()?;
     let id = ensemble.wait_for_leader()?;
     let (leader, http) = (ensemble.member(id), ports[usize::try_from(id)? - 1]);
     let mut sessions = Vec::new();
@@ -87,15 +88,15 @@ fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> Te
     Ok(())
 }
 
-struct Prometheus {
+struct PrometheusProcess {
     _process: process::KillOnDrop,
-    http: HttpPort,
+    http: AdminPort,
     _home: tempfile::TempDir,
 }
 
-impl Prometheus {
-    fn start(targets: [HttpPort; 3]) -> TestResult<Self> {
-        let (home, http) = (tempfile::tempdir()?, HttpPort(port::free()?));
+impl PrometheusProcess {
+    fn start(targets: [AdminPort; 3]) -> TestResult<Self> {
+        let (home, http) = (tempfile::tempdir()?, AdminPort(port::free()?));
         let targets = targets.map(|target| format!("127.0.0.1:{}", target.0));
         let config = format!(
             "scrape_configs: [{{job_name: zk, scrape_interval: 1s, static_configs: [{{targets: {targets:?}}}]}}]"
@@ -104,7 +105,7 @@ impl Prometheus {
         let mut command = Command::new("prometheus");
         command.args(["--config.file=config.yml", "--storage.tsdb.path=data", "--log.level=error"]);
         command.arg(format!("--web.listen-address=127.0.0.1:{}", http.0)).current_dir(&home).stdin(Stdio::null());
-        Ok(Prometheus { _process: process::KillOnDrop(command.spawn()?), http, _home: home })
+        Ok(PrometheusProcess { _process: process::KillOnDrop(command.spawn()?), http, _home: home })
     }
 
     /// Waits until the query returns at least one finite value, and returns the values.

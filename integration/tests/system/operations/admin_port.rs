@@ -5,14 +5,14 @@ use std::net::TcpListener;
 
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::http::{self, HttpPort};
+use menagerie_integration::harness::http::{self, AdminPort};
 use menagerie_integration::harness::offline;
 use menagerie_integration::{TestResult, port};
 
 #[test]
 fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
-    let (plan, [http, ..]) = http::three_members()?;
-    let mut ensemble = plan.prepare()?;
+    let (builder, [http, ..]) = http::three_members()?;
+    let mut ensemble = builder.prepare()?;
     ensemble.member_mut(1).start()?;
     assert_eq!(http.wait("/livez", |reply| reply.status == 200)?.text(), "ok\n");
     let ready = http.get("/readyz")?;
@@ -41,11 +41,11 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
 async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     let home = tempfile::tempdir()?;
     let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
-    let http = HttpPort(server.admin_address().ok_or("no HTTP port")?.port());
-    let hold = server.pause();
+    let http = AdminPort(server.admin_address().ok_or("no HTTP port")?.port());
+    let pause_guard = server.pause();
     http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]event-loop failed"))?;
     assert_eq!(http.get("/metrics")?.sample("znode_count"), Some(5.0));
-    drop(hold);
+    drop(pause_guard);
     http.wait("/livez", |reply| reply.status == 200)?;
     let _idle = http.connect()?;
     server.stop().await;
@@ -68,7 +68,7 @@ async fn port_in_use_fails_startup_only_if_explicitly_configured() -> TestResult
 
 #[test]
 fn metrics_provider_port_serves_no_commands() -> TestResult {
-    let metrics = HttpPort(port::free()?);
+    let metrics = AdminPort(port::free()?);
     let (_server, http) = http::server(&[
         ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
         ("metricsProvider.httpHost", "127.0.0.1"),
@@ -127,13 +127,13 @@ fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
 fn https_authenticates_the_super_user_by_certificate() -> TestResult {
     let home = tempfile::tempdir()?;
     let authority = CertificateAuthority::new()?;
-    let (own, trust) =
+    let (key_store, trust) =
         (authority.key_store("server")?.display().to_string(), authority.trust_store()?.display().to_string());
     for (switch, has_plain) in [("admin.forceHttps", false), ("admin.portUnification", true)] {
         let (_server, http) = http::server(&[
             (switch, "true"),
             ("admin.needClientAuth", "true"),
-            ("ssl.quorum.keyStore.location", &own),
+            ("ssl.quorum.keyStore.location", &key_store),
             ("ssl.quorum.trustStore.location", &trust),
             ("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie"),
         ])?;

@@ -59,7 +59,8 @@ async fn a_started_and_a_running_server_are_compared() {
     let table: Value = serde_json::from_slice(&output.stdout).unwrap();
     let [set, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
     let names: Vec<&str> = set.iter().map(|row| row["metric"].as_str().unwrap()).collect();
-    // Process metrics (memory, CPU time) are omitted, because only the address of one server is known.
+    // Process metrics (memory, CPU time) are omitted, because `compare` did not start server `b` and knows only its
+    // address.
     assert_eq!(names, ["ops_per_second", "latency_p50_ms", "latency_p99_ms"]);
     assert_eq!(fill.iter().map(|row| &row["metric"]).collect::<Vec<_>>(), ["ops_per_second"]);
     for row in set.iter().chain(fill) {
@@ -71,7 +72,8 @@ async fn a_started_and_a_running_server_are_compared() {
     assert!(is_empty(directory.path()), "data directories were left behind");
 }
 
-/// Clients connect to all members, and memory and CPU time are summed over the members.
+/// With `--members 3`, `harness compare` starts an ensemble for each side, measures its restart time, and removes its
+/// data directories.
 #[test]
 fn ensembles_are_started_and_restarted() {
     let directory = TempDir::new().unwrap();
@@ -89,7 +91,8 @@ fn ensembles_are_started_and_restarted() {
     assert!(stderr(&output).contains("--a: a command for 3 members must contain {config}"), "{output:?}");
 }
 
-/// The remaining members keep serving, and requests lost in the failover do not fail the measurement.
+/// With `--kill-leader`, `harness compare` reports the failover pause, and requests lost in the failover do not fail
+/// the measurement. The option is rejected for a standalone or already running server.
 #[test]
 fn kill_leader_measures_the_failover_pause() {
     let directory = TempDir::new().unwrap();
@@ -129,13 +132,14 @@ fn znodes_mode_measures_restart_time() {
     assert!(is_empty(directory.path()), "data directories were left behind");
 }
 
-/// The interrupt also ends child processes of the server command.
+/// Interrupting `harness compare` must also end the child processes of the server command.
 #[test]
 fn interrupt_also_stops_the_server() {
     interrupt("get --keys 3 --seconds 3600", |_| true);
 }
 
-/// Regression test: the interrupt took effect only when it was time to kill the leader.
+/// Regression test: with `--kill-leader`, an interrupt of `harness compare` took effect only when it was time to kill
+/// the leader.
 #[test]
 fn interrupt_does_not_wait_for_the_leader_kill() {
     interrupt("get --keys 300 --seconds 3600 --kill-leader", has_keys);
@@ -150,7 +154,8 @@ fn has_keys(port: &str) -> bool {
     is_answered && count.is_some_and(|count| count.parse::<u32>().unwrap() > 100)
 }
 
-/// Runs `load` and interrupts it once `is_ready` returns true for the server's port.
+/// Runs `harness compare` with `load`, and sends it SIGTERM once `is_ready` returns true for the server's port. Checks
+/// that the server exits and that its data directories are removed.
 fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
     let (directory, pid_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let pid_file = pid_dir.path().join("pid");

@@ -1,28 +1,28 @@
-//! Basic ensemble tests, run on both implementations so that they also validate the `Ensemble` harness: electing a
-//! leader, surviving a killed or paused leader, resyncing a wiped member, and moving a client port with `reconfig`.
+//! Basic ensemble tests, run on both implementations so that they also validate the `ProcessEnsemble` harness: electing
+//! a leader, surviving a killed or paused leader, resyncing a wiped member, and moving a client port with `reconfig`.
 
-use menagerie_core::client::{Client, Reconfig, State};
-use menagerie_core::wire::ensemble::Member;
+use menagerie_core::client::{Client, ReconfigBuilder, State};
+use menagerie_core::wire::ensemble::ConfiguredMember;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, MemberRole};
+use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::four_letter;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, port};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_ensemble_recovers_from_member_failures() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     lose_and_recover_members(&zookeeper).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_ensemble_recovers_from_member_failures() -> TestResult {
-    lose_and_recover_members(&Software::menagerie()?).await
+    lose_and_recover_members(&ServerSoftware::menagerie()?).await
 }
 
-async fn lose_and_recover_members(software: &Software) -> TestResult {
-    let mut ensemble = EnsembleBuilder::new(&vec![software.clone(); 4])?.observer(4).start()?;
+async fn lose_and_recover_members(software: &ServerSoftware) -> TestResult {
+    let mut ensemble = ProcessEnsembleBuilder::new(&vec![software.clone(); 4])?.observer(4).start()?;
     assert_eq!(ensemble.member(4).health().map(|health| health.mode).as_deref(), Some("observer"));
     assert_eq!(ensemble.member(4).spec().role, MemberRole::Observer);
     let client = ensemble.connect().await?;
@@ -46,7 +46,7 @@ async fn lose_and_recover_members(software: &Software) -> TestResult {
     ensemble.member(follower).wipe()?;
     ensemble.member_mut(follower).start()?;
     ensemble.wait_until_all_serve()?;
-    if !matches!(software, Software::Menagerie(_)) {
+    if !matches!(software, ServerSoftware::Menagerie(_)) {
         read_until_converged(&mut ensemble).await?;
     }
     let zxid = ensemble.wait_until_consistent()?;
@@ -58,32 +58,32 @@ async fn lose_and_recover_members(software: &Software) -> TestResult {
 
 /// Sends reads to every member until all report the same state. A ZooKeeper member sometimes applies a committed
 /// transaction only when the next request arrives.
-async fn read_until_converged(ensemble: &mut Ensemble) -> TestResult {
+async fn read_until_converged(ensemble: &mut ProcessEnsemble) -> TestResult {
     let mut clients = Vec::new();
     for id in ensemble.ids() {
         clients.push(ensemble.connect_to(&[id]).await?);
     }
     let runtime = tokio::runtime::Handle::current();
-    let ask = || clients.iter().for_each(|client| drop(runtime.block_on(client.exists("/"))));
-    tokio::task::block_in_place(|| ensemble.wait_until_in_sync_with(&ask))?;
+    let send_reads = || clients.iter().for_each(|client| drop(runtime.block_on(client.exists("/"))));
+    tokio::task::block_in_place(|| ensemble.wait_until_in_sync_with(&send_reads))?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_moves_a_client_port_on_zookeeper() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     move_a_client_port(&zookeeper).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconfig_moves_a_client_port_on_menagerie() -> TestResult {
-    move_a_client_port(&Software::menagerie()?).await
+    move_a_client_port(&ServerSoftware::menagerie()?).await
 }
 
-/// Checks a `reconfig` of a member's client port. New connections must use the new port at once, open connections must
-/// be unaffected, and the new port must persist across a restart.
-async fn move_a_client_port(software: &Software) -> TestResult {
-    let mut ensemble = EnsembleBuilder::three(software)?.dynamic().start()?;
+/// Checks a `reconfig` of a member's client port. The member must move to the new port without a restart, leave open
+/// connections unaffected, and keep the new port after a restart.
+async fn move_a_client_port(software: &ServerSoftware) -> TestResult {
+    let mut ensemble = ProcessEnsembleBuilder::three(software)?.dynamic().start()?;
     let leader = ensemble.wait_for_leader()?;
     let moving = ensemble.follower()?;
     let admin_client = ensemble.connect_to(&[leader]).await?;
@@ -91,9 +91,9 @@ async fn move_a_client_port(software: &Software) -> TestResult {
     let session = existing_client.session_id();
 
     let (old, new) = (ensemble.member(moving).spec().client_address(), port::free()?);
-    let mut member: Member = ensemble.member(moving).spec().dynamic_value().parse()?;
+    let mut member: ConfiguredMember = ensemble.member(moving).spec().dynamic_value().parse()?;
     member.client = Some(HostPort { host: "127.0.0.1".to_owned(), port: new });
-    admin_client.reconfigure(&Reconfig::incremental().join(moving, member)).await?;
+    admin_client.reconfigure(&ReconfigBuilder::incremental().join(moving, member)).await?;
     ensemble.wait("the member does not listen on the new port", |_| four_letter::send(new, "srvr").ok())?;
     ensemble.wait("the member still listens on the old port", |_| std::net::TcpStream::connect(old).err())?;
     existing_client.create("/written", "", CreateMode::Persistent).await?;

@@ -5,28 +5,28 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, Reconfig, State};
+use menagerie_core::client::{Client, ReconfigBuilder, State};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, MemberRole};
+use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::raw::RawConnection;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::task::block_in_place;
 
-fn menagerie_plan(members: usize) -> TestResult<EnsembleBuilder> {
-    Ok(EnsembleBuilder::new(&vec![Software::menagerie()?; members])?)
+fn menagerie_builder(members: usize) -> TestResult<ProcessEnsembleBuilder> {
+    Ok(ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; members])?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult {
-    let plan = menagerie_plan(3)?.set("readonlymode.enabled", "true");
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let builder = menagerie_builder(3)?.set("readonlymode.enabled", "true");
+    let mut ensemble = block_in_place(|| builder.start())?;
     create_with_retry(&ensemble.connect().await?, "/there").await?;
     block_in_place(|| ensemble.wait_until_consistent())?;
     ensemble.kill_members(&[2, 3])?;
-    let reads = |it: &Ensemble| it.member(1).health().filter(|health| health.mode == "read-only");
-    block_in_place(|| ensemble.wait("member 1 did not enter read-only mode", reads))?;
+    let is_read_only = |it: &ProcessEnsemble| it.member(1).health().filter(|health| health.mode == "read-only");
+    block_in_place(|| ensemble.wait("member 1 did not enter read-only mode", is_read_only))?;
     let reader = Client::builder().hosts(ensemble.connect_string()).session_timeout(LONG_SESSION);
     let reader = reader.allow_read_only(true).connect().await?;
     assert_eq!(reader.state(), State::ConnectedReadOnly);
@@ -40,14 +40,14 @@ async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestResult {
-    let plan = menagerie_plan(1)?.dynamic().set("standaloneEnabled", "false");
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let builder = menagerie_builder(1)?.dynamic().set("standaloneEnabled", "false");
+    let mut ensemble = block_in_place(|| builder.start())?;
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/from-the-first").await?;
     for _ in 0..2 {
-        let new = ensemble.add(Software::menagerie()?, MemberRole::Participant)?;
+        let new = ensemble.add(ServerSoftware::menagerie()?, MemberRole::Participant)?;
         ensemble.member_mut(new).start()?;
-        let join = Reconfig::incremental().join(new, ensemble.member(new).spec().dynamic_value().parse()?);
+        let join = ReconfigBuilder::incremental().join(new, ensemble.member(new).spec().dynamic_value().parse()?);
         // `reconfig` fails until a quorum of the new configuration has synced with the leader.
         while let Err(error) = client.reconfigure(&join).await {
             if error.code() != Some(ErrorCode::NewConfigNoQuorum) {
@@ -67,8 +67,8 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
-    let plan = menagerie_plan(3)?.set("leaderServes", "no");
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let builder = menagerie_builder(3)?.set("leaderServes", "no");
+    let mut ensemble = block_in_place(|| builder.start())?;
     let client = ensemble.connect().await?;
     for path in ["/first", "/second"] {
         let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
@@ -83,10 +83,11 @@ async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
     Ok(())
 }
 
-/// The other members' configurations list each member at an address that its own `server.N` line does not contain.
+/// With `quorumListenOnAllIPs`, a member must accept peers at an address that is not in its own `server.N` line. Here
+/// each member lists itself at 127.0.0.1 and its peers at 127.0.0.2.
 #[tokio::test(flavor = "multi_thread")]
 async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
-    let mut ensemble = menagerie_plan(3)?.set("quorumListenOnAllIPs", "true").prepare()?;
+    let mut ensemble = menagerie_builder(3)?.set("quorumListenOnAllIPs", "true").prepare()?;
     for member in ensemble.members() {
         let own = format!("server.{}=", member.spec().id);
         let elsewhere = |line: &str| match line.strip_prefix("server.") {
@@ -106,8 +107,8 @@ async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_accept_proposals_from_a_leader_with_a_larger_limit() -> TestResult {
     const LARGE: usize = 8 << 20;
-    let plan = menagerie_plan(3)?.set_for(3, "jute.maxbuffer", &LARGE.to_string());
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let builder = menagerie_builder(3)?.set_for(3, "jute.maxbuffer", &LARGE.to_string());
+    let mut ensemble = block_in_place(|| builder.start())?;
     while let other @ (1 | 2) = block_in_place(|| ensemble.wait_for_leader())? {
         ensemble.member_mut(other).restart()?;
     }

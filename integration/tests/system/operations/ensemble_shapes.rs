@@ -8,11 +8,12 @@ use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::mixed::SoftwarePair;
 use menagerie_integration::harness::requirement::skip_or_fail;
 
-/// Member 1 outweighs the other two together, so it has a quorum alone and they have none without it.
+/// Checks an ensemble in which member 1 outweighs the other two together, so it has a quorum alone and they have none
+/// without it. `letters` has one letter per member: `o` for Menagerie, `t` for ZooKeeper.
 async fn check_weighted_quorum(letters: &str) -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
-    let plan = both.builder(letters)?.set("group.1", "1:2:3").set("weight.1", "3");
-    let mut ensemble = plan.set("weight.2", "1").set("weight.3", "1").start()?;
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let builder = pair.builder(letters)?.set("group.1", "1:2:3").set("weight.1", "3");
+    let mut ensemble = builder.set("weight.2", "1").set("weight.3", "1").start()?;
     let client = ensemble.connect().await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     ensemble.kill_members(&[2, 3])?;
@@ -26,7 +27,7 @@ async fn check_weighted_quorum(letters: &str) -> TestResult {
     ensemble.wait("members 2 and 3 are still serving", |it| {
         [2, 3].iter().all(|id| it.member(*id).health().is_none()).then_some(())
     })?;
-    // Long enough for members 2 and 3 to elect a leader, if they had a quorum.
+    // Wait long enough for members 2 and 3 to elect a leader, if they had a quorum.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert_eq!(ensemble.leader(), None);
     ensemble.member_mut(1).start()?;
@@ -49,9 +50,9 @@ async fn weighted_quorum_with_a_heavy_zookeeper_member() -> TestResult {
 /// majority of one group is not.
 #[tokio::test(flavor = "multi_thread")]
 async fn hierarchical_quorum_needs_majorities_in_a_majority_of_groups() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
-    let plan = both.builder("ototoo")?.set("group.1", "1:2:3").set("group.2", "4:5:6");
-    let mut ensemble = plan.start()?;
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let builder = pair.builder("ototoo")?.set("group.1", "1:2:3").set("group.2", "4:5:6");
+    let mut ensemble = builder.start()?;
     let client = ensemble.connect().await?;
     ensemble.kill_members(&[1, 4])?;
     ensemble.wait_until_all_serve()?;
@@ -71,15 +72,15 @@ async fn hierarchical_quorum_needs_majorities_in_a_majority_of_groups() -> TestR
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_clients_connect_over_ipv6() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return Ok(skip_or_fail("ipv6", "this machine has no IPv6")?);
     }
-    let mut plan = both.builder("oto")?;
+    let mut builder = pair.builder("oto")?;
     for id in 1..=3 {
-        plan = plan.configure_member(id, |spec| spec.host = Ipv6Addr::LOCALHOST.into());
+        builder = builder.configure_member(id, |spec| spec.host = Ipv6Addr::LOCALHOST.into());
     }
-    let mut ensemble = plan.start()?;
+    let mut ensemble = builder.start()?;
     assert!(ensemble.connect_string().starts_with("[::1]:"));
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/six").await?;

@@ -5,22 +5,22 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline::run;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_directory_is_truncated_only_when_stopped() -> TestResult {
-    check_truncate(Software::menagerie()?).await
+    check_truncate(ServerSoftware::menagerie()?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_directory_is_truncated_only_when_stopped() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     check_truncate(zookeeper).await
 }
 
-async fn check_truncate(software: Software) -> TestResult {
-    let mut server = Server::start(software)?;
+async fn check_truncate(software: ServerSoftware) -> TestResult {
+    let mut server = ServerProcess::start(software)?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/kept", "right", CreateMode::Persistent).await?;
     let good = client.exists("/kept").await?.ok_or("no /kept")?.mzxid;

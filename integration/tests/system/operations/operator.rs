@@ -9,13 +9,13 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::process::signal;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{binary, offline};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stops_the_server_cleanly_with_clients_connected() -> TestResult {
-    let mut server = Server::start(Software::menagerie()?)?;
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/kept", "x", CreateMode::Persistent).await?;
     let status = tokio::task::block_in_place(|| server.stop())?;
@@ -31,7 +31,7 @@ fn bad_configuration_error_names_key_and_line() -> TestResult {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("zoo.cfg");
     fs::write(&file, format!("dataDir={}\n# a comment\ntickTime=soon\nclientPort=1\n", folder.path().display()))?;
-    let output = binary::binary(binary::Profile::Dev)?.server(&file).stdout(Stdio::piped()).output()?;
+    let output = binary::binary(binary::CargoProfile::Dev)?.server(&file).stdout(Stdio::piped()).output()?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{printed}");
     for part in ["tickTime", "soon", "3"] {
@@ -42,7 +42,7 @@ fn bad_configuration_error_names_key_and_line() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_log_error_names_file_and_offset() -> TestResult {
-    let mut server = Server::start(Software::menagerie()?)?;
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     let client = Client::connect(server.connect_string()).await?;
     for number in 0..50 {
         client.create(&format!("/n{number}"), "some data", CreateMode::Persistent).await?;
@@ -58,15 +58,15 @@ async fn corrupt_log_error_names_file_and_offset() -> TestResult {
     fs::write(&log, bytes)?;
     let damaged = log.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let refused = tokio::task::block_in_place(|| server.start_again());
-    let why = refused.err().ok_or("the server started on a corrupt log")?.to_string();
-    assert!(why.contains(&damaged) && why.contains("damaged at byte "), "{why}");
+    let message = refused.err().ok_or("the server started on a corrupt log")?.to_string();
+    assert!(message.contains(&damaged) && message.contains("damaged at byte "), "{message}");
     Ok(())
 }
 
 /// A second SIGTERM arrives while the server is already shutting down, and must have no effect.
 #[test]
 fn second_sigterm_does_not_abort_a_clean_shutdown() -> TestResult {
-    let mut server = Server::start(Software::menagerie()?)?;
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     signal(server.pid().ok_or("the server is not running")?, "TERM")?;
     std::thread::sleep(Duration::from_millis(5));
     let status = server.stop()?;

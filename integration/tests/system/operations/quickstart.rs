@@ -28,7 +28,7 @@ fn quickstart_lock_survives_leader_loss_and_passes_on_when_its_holder_dies() -> 
     };
     assert!(PROGRAMS.iter().all(|(name, _)| build.commands.contains(&format!("--bin {name}"))));
     let clone = tempfile::tempdir()?;
-    let mut terminal = Terminal::open(clone.path())?;
+    let mut terminal = QuickstartShell::open(clone.path())?;
     for step in [build, start, hold, wait] {
         terminal.run(step)?;
     }
@@ -65,17 +65,17 @@ impl QuickstartStep {
 /// Parses the steps from the page's numbered sections.
 fn steps() -> TestResult<Vec<QuickstartStep>> {
     let page = workspace::read("book/src/quickstart.md")?;
-    let mut tour: String = page.split("\n## ").filter(|section| section.starts_with(char::is_numeric)).collect();
+    let mut sections: String = page.split("\n## ").filter(|section| section.starts_with(char::is_numeric)).collect();
     // Replace the ports in two passes, because a free port may contain the digits of a fixed one.
     for fixed in PORTS {
-        tour = tour.replace(fixed, &format!("<{fixed}>"));
+        sections = sections.replace(fixed, &format!("<{fixed}>"));
     }
     for fixed in PORTS {
-        tour = tour.replace(&format!("<{fixed}>"), &port::free()?.to_string());
+        sections = sections.replace(&format!("<{fixed}>"), &port::free()?.to_string());
     }
-    tour = tour.replace("tickTime=", &format!("minSessionTimeout={}\ntickTime=", LONG_SESSION.as_millis()));
+    sections = sections.replace("tickTime=", &format!("minSessionTimeout={}\ntickTime=", LONG_SESSION.as_millis()));
     let mut steps: Vec<QuickstartStep> = Vec::new();
-    for block in tour.split("```").skip(1).step_by(2) {
+    for block in sections.split("```").skip(1).step_by(2) {
         match (block.split_once('\n'), steps.last_mut()) {
             (Some(("sh", commands)), _) => {
                 steps.push(QuickstartStep { commands: commands.into(), output: String::new() });
@@ -93,10 +93,11 @@ fn contenders(printed: &str) -> Vec<Vec<&str>> {
     lines.map(|line| line.split_whitespace().take(4).collect()).collect()
 }
 
-/// A shell in a process group of its own. Dropping it kills the group.
-struct Terminal(InteractiveProcess);
+/// An `sh` process that runs the quickstart's commands, in a process group of its own. Dropping this value kills the
+/// group.
+struct QuickstartShell(InteractiveProcess);
 
-impl Terminal {
+impl QuickstartShell {
     fn open(clone: &Path) -> TestResult<Self> {
         let built = clone.join("target/debug");
         std::fs::create_dir_all(&built)?;
@@ -105,7 +106,7 @@ impl Terminal {
         }
         let mut shell = Command::new("sh");
         shell.current_dir(clone).env("TMPDIR", clone).process_group(0);
-        let mut terminal = Terminal(InteractiveProcess::start(shell)?);
+        let mut terminal = QuickstartShell(InteractiveProcess::start(shell)?);
         terminal.0.send_line("exec 2>&1; cargo() { :; }")?;
         Ok(terminal)
     }
@@ -146,9 +147,9 @@ impl Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for QuickstartShell {
     fn drop(&mut self) {
-        // The group may be gone already.
+        // Ignore errors, because the process group may have exited already.
         let _ = Command::new("sh").args(["-c", &format!("kill -9 -{}", self.0.pid())]).status();
     }
 }

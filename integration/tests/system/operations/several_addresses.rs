@@ -7,8 +7,8 @@ use std::{env, fs};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, Member, MemberSpec};
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::software::ServerSoftware;
 use tokio::task::block_in_place;
 
 /// Environment variable that marks the child process that runs the test inside the namespace.
@@ -19,7 +19,7 @@ async fn members_connect_when_one_of_two_addresses_is_unreachable() -> TestResul
     if env::var_os(IN_NAMESPACE_VAR).is_none() {
         return rerun_in_namespace("members_connect_when_one_of_two_addresses_is_unreachable");
     }
-    networks()?;
+    set_up_loopback()?;
     change_addresses(2, "add")?;
     let mut ensemble = on_two_networks()?;
     ensemble.start_all()?;
@@ -43,7 +43,7 @@ async fn members_that_have_lost_a_network_elect_on_the_other() -> TestResult {
     if env::var_os(IN_NAMESPACE_VAR).is_none() {
         return rerun_in_namespace("members_that_have_lost_a_network_elect_on_the_other");
     }
-    networks()?;
+    set_up_loopback()?;
     change_addresses(1, "add")?;
     let mut ensemble = on_two_networks()?;
     ensemble.start_all()?;
@@ -61,7 +61,7 @@ async fn member_is_found_after_its_host_name_moves() -> TestResult {
     if env::var_os(IN_NAMESPACE_VAR).is_none() {
         return rerun_in_namespace("member_is_found_after_its_host_name_moves");
     }
-    networks()?;
+    set_up_loopback()?;
     change_addresses(1, "add")?;
     change_addresses(2, "add")?;
     let directory = tempfile::tempdir()?;
@@ -76,9 +76,10 @@ async fn member_is_found_after_its_host_name_moves() -> TestResult {
     // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
     let mounted = Command::new("mount").arg("--bind").arg(&names).arg("/etc/hosts").status()?;
     assert!(mounted.success());
-    let mut ensemble = prepare_with_addresses(EnsembleBuilder::three(&Software::menagerie()?)?, |spec, own| {
-        own.replace("127.0.0.1", &format!("member-{}", spec.id))
-    })?;
+    let mut ensemble =
+        prepare_with_addresses(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, |spec, own| {
+            own.replace("127.0.0.1", &format!("member-{}", spec.id))
+        })?;
     ensemble.start_all()?;
     let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
     let followers = (1..=3).filter(|id| *id != leader);
@@ -92,8 +93,9 @@ async fn member_is_found_after_its_host_name_moves() -> TestResult {
     Ok(())
 }
 
-/// Brings up the loopback interface, and lets members bind addresses that are not assigned and so are unreachable.
-fn networks() -> TestResult {
+/// Brings up the loopback interface, and lets members bind IP addresses that no interface has. Such addresses are
+/// unreachable.
+fn set_up_loopback() -> TestResult {
     fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1")?;
     ip(&["link", "set", "lo", "up"])?;
     Ok(())
@@ -108,9 +110,9 @@ fn change_addresses(network: u8, change: &str) -> TestResult {
 }
 
 /// Prepares three members that each have an address on both networks.
-fn on_two_networks() -> TestResult<Ensemble> {
-    let plan = EnsembleBuilder::three(&Software::menagerie()?)?.set("multiAddress.enabled", "true");
-    prepare_with_addresses(plan, |spec, own| {
+fn on_two_networks() -> TestResult<ProcessEnsemble> {
+    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("multiAddress.enabled", "true");
+    prepare_with_addresses(builder, |spec, own| {
         let at = |network: u8| own.replace("127.0.0.1", &format!("10.77.{network}.{}", spec.id));
         format!("{}|{}", at(1), at(2))
     })
@@ -118,13 +120,13 @@ fn on_two_networks() -> TestResult<Ensemble> {
 
 /// Prepares an ensemble and replaces the loopback addresses in each `server.N` line with the result of `rewrite`.
 fn prepare_with_addresses(
-    plan: EnsembleBuilder,
+    builder: ProcessEnsembleBuilder,
     rewrite: impl Fn(&MemberSpec, &str) -> String,
-) -> TestResult<Ensemble> {
-    let ensemble = plan.prepare()?;
+) -> TestResult<ProcessEnsemble> {
+    let ensemble = builder.prepare()?;
     for member in ensemble.members() {
         let mut text = fs::read_to_string(member.config_path())?;
-        for spec in ensemble.members().iter().map(Member::spec) {
+        for spec in ensemble.members().iter().map(MemberProcess::spec) {
             let own = spec.server_value();
             assert!(text.contains(&own), "{text}");
             text = text.replace(&own, &rewrite(spec, &own));

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
-use menagerie_integration::harness::binary::{self, Profile};
+use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::EnsembleBuilder;
+use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 use menagerie_integration::harness::{four_letter, offline};
 use menagerie_integration::{TestResult, workspace};
@@ -22,7 +22,7 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_letter_word_output_matches_the_book() -> TestResult {
-    let server = Server::start_with(Software::menagerie()?, &[("4lw.commands.whitelist", "srvr, cons")])?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("4lw.commands.whitelist", "srvr, cons")])?;
     let client = Client::connect(server.connect_string()).await?;
     client.get_children("/").await?;
     for (word, beginning) in [("ruok", "ruok is not"), ("srvr", "Zookeeper version"), ("cons", " /127.0.0.1")] {
@@ -34,8 +34,8 @@ async fn four_letter_word_output_matches_the_book() -> TestResult {
 
 #[test]
 fn leaderless_member_output_matches_the_book() -> TestResult {
-    let menagerie = Software::menagerie()?;
-    let mut ensemble = EnsembleBuilder::new(&[menagerie.clone(), menagerie])?.start()?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let mut ensemble = ProcessEnsembleBuilder::new(&[menagerie.clone(), menagerie])?.start()?;
     let leader = ensemble.wait_for_leader()?;
     ensemble.member_mut(leader).kill9()?;
     let follower = ensemble.member(3 - leader);
@@ -47,7 +47,7 @@ fn leaderless_member_output_matches_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_log_lines_match_the_book() -> TestResult {
-    let server = Server::start_with(Software::menagerie()?, &[("audit.enable", "true")])?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
     let (ann, anonymous) =
         (Client::connect(server.connect_string()).await?, Client::connect(server.connect_string()).await?);
     ann.add_auth("digest", "ann:secret").await?;
@@ -62,8 +62,8 @@ async fn audit_log_lines_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_handshake_errors_match_the_book() -> TestResult {
-    let (secured, stranger) = (TlsServer::start(Software::menagerie()?, &[])?, CertificateAuthority::new()?);
-    let untrusted = secured.connect(TlsConfig::trusting(stranger.trust_store()?)).await;
+    let (secured, unknown_ca) = (TlsServer::start(ServerSoftware::menagerie()?, &[])?, CertificateAuthority::new()?);
+    let untrusted = secured.connect(TlsConfig::trusting(unknown_ca.trust_store()?)).await;
     let error =
         untrusted.err().ok_or("the client trusted the server unexpectedly")?.to_string().replace("localhost", "zk1");
     check_quote("operating/encryption.md", "no session within", || error.clone())?;
@@ -73,7 +73,7 @@ async fn tls_handshake_errors_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
-    let mut server = Server::start(Software::menagerie()?)?;
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     let client = Client::connect(server.connect_string()).await?;
     for (path, data) in [("/first", "in the middle"), ("/second", ""), ("/third", "at the end")] {
         client.create(path, data, CreateMode::Persistent).await?;
@@ -102,7 +102,7 @@ async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn znode_json_matches_the_book() -> TestResult {
-    let server = Server::start_with(Software::menagerie()?, &[("snapCount", "2")])?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("snapCount", "2")])?;
     let client = Client::connect(server.connect_string()).await?;
     client.create("/container", "", CreateMode::Container).await?;
     client.create("/container/child", "c", CreateMode::Persistent).await?;
@@ -124,16 +124,17 @@ fn quote_matching_ignores_numbers_but_not_words() {
 }
 
 /// Runs `menagerie` with `args` in the server's data directory and returns its output.
-fn run_tool(server: &Server, args: &[&str]) -> TestResult<String> {
-    Ok(combined_output(binary::binary(Profile::Dev)?.command().current_dir(server.data_dir()).args(args))?)
+fn run_tool(server: &ServerProcess, args: &[&str]) -> TestResult<String> {
+    Ok(combined_output(binary::binary(CargoProfile::Dev)?.command().current_dir(server.data_dir()).args(args))?)
 }
 
-fn newest_as_json(server: &Server) -> TestResult<String> {
+fn newest_as_json(server: &ServerProcess) -> TestResult<String> {
     let newest = offline::files(&server.data_dir(), "snapshot.")?.pop().unwrap_or_default();
     run_tool(server, &["snapshot", "to-json", &newest.to_string_lossy()])
 }
 
-/// Waits until `output` contains every line of the `text` block on `page` that starts with `beginning`.
+/// Finds the `text` block on the book's `page` that starts with `beginning`, and waits until `output` contains each of
+/// its lines.
 fn check_quote(page: &str, beginning: &str, output: impl Fn() -> String) -> TestResult {
     let text = workspace::read(format!("book/src/{page}"))?;
     let mut blocks = text.split("```text\n").filter_map(|rest| rest.split("```").next());

@@ -6,22 +6,23 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
 use menagerie_core::security::tls::TlsConfig;
-use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersion, SetAclRequest};
+use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest};
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::probe::ProbeScript;
-use menagerie_integration::harness::raw::{Empty, create_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::raw::{EmptyBody, create_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 use serde_json::Value;
 
 /// Maximum time to wait for an audit entry to be written.
 const LOG_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Makes every kind of change, alone and in a multi, including some that fail.
-fn change_everything(steps: &mut ProbeScript) -> TestResult {
+/// Logs in, sends creates, a `setData`, a delete, a `setACL` and two multis, and closes the session. The delete and one
+/// multi fail.
+fn send_audited_requests(steps: &mut ProbeScript) -> TestResult {
     steps.authenticate("digest", "bob:very-secret")?;
     steps.create("/app", "private data")?;
     let sequential = CreateRequest { flags: 2, ..create_request("/app/s-", "private data") };
@@ -32,15 +33,15 @@ fn change_everything(steps: &mut ProbeScript) -> TestResult {
     steps.delete("/none")?;
     let acl = vec![Acl::new(Perms::READ, "world", "anyone"), Acl::new(Perms::ALL, "auth", "")];
     steps.send("setACL", OpCode::SetAcl, &SetAclRequest { path: "/app/e".into(), acl, version: -1 })?;
-    let delete = |path: &str| MultiOp::Delete(PathVersion { path: path.into(), version: -1 });
+    let delete = |path: &str| MultiOp::Delete(PathVersionRequest { path: path.into(), version: -1 });
     let made = || MultiOp::Create(OpCode::Create, create_request("/made", "private data"));
     steps.send("multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/made")] })?;
     steps.send("failing multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/none")] })?;
-    steps.send_expecting_close("close", OpCode::CloseSession.code(), &Empty)
+    steps.send_expecting_close("close", OpCode::CloseSession.code(), &EmptyBody)
 }
 
 /// Waits for an audit entry that contains `last`, then returns all entries without their timestamps and session ids.
-fn lines(server: &Server, last: &str) -> TestResult<Vec<String>> {
+fn lines(server: &ServerProcess, last: &str) -> TestResult<Vec<String>> {
     let deadline = Instant::now() + LOG_TIMEOUT;
     loop {
         let log = server.log();
@@ -61,25 +62,25 @@ fn lines(server: &Server, last: &str) -> TestResult<Vec<String>> {
     }
 }
 
-/// The comparison allows for three differences. ZooKeeper does not audit logins, does not log why a change failed, and
-/// logs password hashes in ACLs.
+/// Compares Menagerie's audit entries with ZooKeeper's, allowing for four differences. ZooKeeper does not audit logins,
+/// does not log why a change failed, omits the znode of a failed multi, and logs password hashes in ACLs.
 #[test]
 fn audit_entries_for_changes_match_zookeeper() -> TestResult {
-    let written = |software: Software| -> TestResult<Vec<String>> {
-        let server = Server::start_with(software, &[("audit.enable", "true")])?;
-        change_everything(&mut ProbeScript::new(&server)?)?;
+    let written = |software: ServerSoftware| -> TestResult<Vec<String>> {
+        let server = ServerProcess::start_with(software, &[("audit.enable", "true")])?;
+        send_audited_requests(&mut ProbeScript::new(&server)?)?;
         let lines = lines(&server, "ephemeralZNodeDeletionOnSessionCloseOrExpire")?;
         assert!(!lines.concat().contains("secret") && !lines.concat().contains("private"), "{lines:#?}");
         Ok(lines)
     };
-    let menagerie_lines = written(Software::menagerie()?)?;
+    let menagerie_lines = written(ServerSoftware::menagerie()?)?;
     let login = "user=bob,127.0.0.1 ip=127.0.0.1 operation=login identity=digest:bob result=success";
     assert!(menagerie_lines.iter().any(|line| line == login), "{menagerie_lines:#?}");
     assert!(
         menagerie_lines.iter().any(|line| line.ends_with("operation=delete znode=/none result=failure error=NONODE")),
         "{menagerie_lines:#?}"
     );
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let zookeeper_lines = written(zookeeper)?;
     let comparable = |line: &String| {
         let (fields, _) = line.split_once(" error=").unwrap_or((line, ""));
@@ -100,14 +101,14 @@ fn audit_entries_for_changes_match_zookeeper() -> TestResult {
 fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
     let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     let settings = [("audit.enable", "true"), provider, ("ensembleAuthName", "ours")];
-    let server = Server::start_with(Software::menagerie()?, &settings)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     ProbeScript::new(&server)?.authenticate("ensemble", "theirs")?;
     lines(&server, "operation=login identity=ensemble:theirs result=failure error=AUTHFAILED").map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult {
-    let secured = TlsServer::start(Software::menagerie()?, &[("audit.enable", "true")])?;
+    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
     assert!(secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await.is_err());
     let _alice = secured.connect(secured.client_config("alice")?).await?;
     for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]
@@ -129,7 +130,8 @@ async fn json_audit_file_records_logins_and_failures() -> TestResult {
         ("audit.file", &name),
         ("audit.format", "json"),
     ];
-    let mut server = tokio::task::block_in_place(|| Server::start_with(Software::menagerie()?, &settings))?;
+    let mut server =
+        tokio::task::block_in_place(|| ServerProcess::start_with(ServerSoftware::menagerie()?, &settings))?;
     let builder = Client::builder().hosts(server.connect_string());
     assert!(builder.clone().sasl("ann", "guessed").connect().await.is_err());
     let ann = builder.sasl("ann", "ann-secret").connect().await?;

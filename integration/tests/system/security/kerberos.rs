@@ -4,41 +4,41 @@
 use std::process::Command;
 use std::time::Duration;
 
-use menagerie_integration::harness::ensemble::EnsembleBuilder;
+use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::kdc::Kdc;
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::{TestResult, workspace};
 
 const KRB5_CONF: &str = "java.security.krb5.conf";
 
-fn menagerie_with_kerberos(kdc: &Kdc) -> Software {
-    Software::Menagerie(kdc.binary.clone())
+fn menagerie_with_kerberos(kdc: &Kdc) -> ServerSoftware {
+    ServerSoftware::Menagerie(kdc.binary.clone())
 }
 
 /// Starts a server with the JAAS file from the book's Kerberos page.
-fn server(kdc: &Kdc, software: Software, settings: &[(&str, &str)]) -> TestResult<Server> {
+fn server(kdc: &Kdc, software: ServerSoftware, settings: &[(&str, &str)]) -> TestResult<ServerProcess> {
     let page = workspace::read("book/src/operating/kerberos.md")?;
     let jaas = page.split("```text\n").nth(1).and_then(|block| block.split("```").next()).ok_or("no JAAS file")?;
     let jaas = jaas.replace("/etc/menagerie/zookeeper.keytab", &kdc.file("server.keytab"));
     let jaas = kdc.write("server.conf", &jaas.replace("zk1.example.org@EXAMPLE.ORG", "localhost@TEST.ORG"))?;
-    let own = [
+    let kerberos_settings = [
         (JAAS_CONFIG_KEY, jaas.as_str()),
         (KRB5_CONF, &kdc.file("krb5.conf")),
         SASL_PROVIDER,
         ("sessionRequireClientSASLAuth", "true"),
     ];
-    Ok(Server::start_with(software, &[&own, settings].concat())?)
+    Ok(ServerProcess::start_with(software, &[&kerberos_settings, settings].concat())?)
 }
 
 /// Returns a `menagerie cli` command that uses the JAAS configuration `jaas` and the additional client properties
 /// `more`.
-fn shell(kdc: &Kdc, server: &Server, jaas: &str, more: &str) -> TestResult<Command> {
+fn shell(kdc: &Kdc, server: &ServerProcess, jaas: &str, more: &str) -> TestResult<Command> {
     let properties =
         format!("{JAAS_CONFIG_KEY}={}\n{KRB5_CONF}={}\n{more}", kdc.write("client.conf", jaas)?, kdc.file("krb5.conf"));
     let mut shell = kdc.binary.command();
@@ -55,7 +55,7 @@ fn client_gets_the_same_identity_on_both_servers() -> TestResult {
         ("kerberos.removeRealmFromPrincipal", "true"),
         ("security.auth_to_local", "RULE:[1:$1@$0](a.*@TEST.ORG)s/(.*)@.*/$1_smith/ DEFAULT"),
     ];
-    for software in [Some(menagerie_with_kerberos(&kdc)), Software::zookeeper()?].into_iter().flatten() {
+    for software in [Some(menagerie_with_kerberos(&kdc)), ServerSoftware::zookeeper()?].into_iter().flatten() {
         for (settings, ids) in
             [(&[][..], ["alice@TEST.ORG", "kafka/broker1@TEST.ORG"]), (&short, ["alice_smith", "kafka"])]
         {
@@ -150,7 +150,7 @@ fn rejection_names_the_setting_on_both_ends() -> TestResult {
         assert!(server.log().contains(server_message), "{server_message}: {}", server.log_tail());
     }
     let jaas = kdc.write("keyless.conf", &kdc.jaas_section("Server", "alice", "zookeeper/localhost"))?;
-    let error = Server::start_with(menagerie_with_kerberos(&kdc), &[(JAAS_CONFIG_KEY, &jaas)])
+    let error = ServerProcess::start_with(menagerie_with_kerberos(&kdc), &[(JAAS_CONFIG_KEY, &jaas)])
         .err()
         .ok_or("the server started without its keys")?;
     assert!(error.to_string().contains("check keyTab and principal"), "{error}");
@@ -164,22 +164,24 @@ fn member_jaas(kdc: &Kdc, host: &str) -> TestResult<String> {
         .write(&format!("{host}.conf"), &(kdc.jaas_section("QuorumServer", "server", "member/127.0.0.1") + &learner))?)
 }
 
-fn plan(kdc: &Kdc, members: &[Software]) -> TestResult<EnsembleBuilder> {
-    let plan = EnsembleBuilder::new(members)?
+fn ensemble_builder(kdc: &Kdc, members: &[ServerSoftware]) -> TestResult<ProcessEnsembleBuilder> {
+    let builder = ProcessEnsembleBuilder::new(members)?
         .set(JAAS_CONFIG_KEY, &member_jaas(kdc, "127.0.0.1")?)
         .set(KRB5_CONF, &kdc.file("krb5.conf"));
     let switches = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"];
-    Ok(switches.iter().fold(plan, |plan, switch| plan.set(&format!("quorum.auth.{switch}"), "true")))
+    Ok(switches.iter().fold(builder, |builder, switch| builder.set(&format!("quorum.auth.{switch}"), "true")))
 }
 
-/// Two members only have a quorum together. The higher id connects to the other's election port and becomes the leader;
-/// the lower id connects to its quorum port. So both authenticate in both roles.
+/// A Menagerie member and a ZooKeeper member can only form a quorum by authenticating each other with Kerberos. The
+/// member with the higher id connects to the other's election port and becomes the leader, and the other connects to
+/// its quorum port. So each authenticates as both client and server.
 #[test]
 fn mixed_members_authenticate_each_other() -> TestResult {
-    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, Software::zookeeper()?) else { return Ok(()) };
+    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, ServerSoftware::zookeeper()?) else { return Ok(()) };
     for members in [[menagerie_with_kerberos(&kdc), zookeeper.clone()], [zookeeper, menagerie_with_kerberos(&kdc)]] {
-        let plan = plan(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/127.0.0.1");
-        plan.start()?.wait_until_all_serve()?;
+        let builder =
+            ensemble_builder(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/127.0.0.1");
+        builder.start()?.wait_until_all_serve()?;
     }
     Ok(())
 }
@@ -187,10 +189,9 @@ fn mixed_members_authenticate_each_other() -> TestResult {
 #[test]
 fn principal_of_an_unlisted_host_cannot_join() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
-    let plan =
-        plan(&kdc, &[menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)])?
-            .set("quorum.auth.kerberos.servicePrincipal", "member/_HOST");
-    let mut ensemble = plan.set_for(3, JAAS_CONFIG_KEY, &member_jaas(&kdc, "elsewhere")?).prepare()?;
+    let members = [menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)];
+    let builder = ensemble_builder(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/_HOST");
+    let mut ensemble = builder.set_for(3, JAAS_CONFIG_KEY, &member_jaas(&kdc, "elsewhere")?).prepare()?;
     ensemble.start_all()?;
     ensemble.wait_until_serving(1)?;
     let refused = || ensemble.member(1).log().contains("member/elsewhere@TEST.ORG is not a member");

@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use menagerie_core::client::{Client, CreateOptions, State, Version};
 use menagerie_core::wire::proto::{CreateRequest, PathRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder};
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, SoftwarePair};
 use menagerie_integration::harness::probe::{ProbeScript, compare};
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::raw::{Empty, create_request};
-use menagerie_integration::harness::server::Server;
-use menagerie_integration::harness::software::Software;
-use menagerie_integration::harness::writer::Writer;
+use menagerie_integration::harness::raw::{EmptyBody, create_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::writer::VerifyingWriter;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::{LONG_SESSION, TestResult, workspace};
 use tokio::task::block_in_place;
@@ -68,7 +68,7 @@ fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
         {
             steps.send_expecting_close(label, op.code(), &get)?;
         }
-        steps.send_expecting_close("ping", OpCode::Ping.code(), &Empty)?;
+        steps.send_expecting_close("ping", OpCode::Ping.code(), &EmptyBody)?;
         steps.sasl_login(BOB.0, "wrong")?;
         steps.sasl_login(BOB.0, BOB.1)?;
         steps.get("/")
@@ -116,7 +116,7 @@ fn failed_logins_can_be_allowed_and_the_super_user_bypasses_acls() -> TestResult
 fn failed_logins_per_connection_are_limited() -> TestResult {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("allowSaslFailedClients", "true")];
-    let server = Server::start_with(Software::menagerie()?, &settings)?;
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     let mut steps = ProbeScript::new(&server)?;
     for _ in 0..9 {
         steps.sasl_login(BOB.0, "wrong")?;
@@ -141,7 +141,12 @@ fn wrong_ensemble_name_closes_the_connection() -> TestResult {
 }
 
 /// Runs one command in ZooKeeper's shell, authenticated with the JAAS file, and returns its output.
-fn java_shell(zookeeper: &ZooKeeperInstall, server: &Server, jaas: &JaasFile, command: &str) -> TestResult<String> {
+fn java_shell(
+    zookeeper: &ZooKeeperInstall,
+    server: &ServerProcess,
+    jaas: &JaasFile,
+    command: &str,
+) -> TestResult<String> {
     let mut shell = zookeeper.java_shell_command(&server.connect_string());
     shell.env("JDK_JAVA_OPTIONS", format!("-D{JAAS_CONFIG_KEY}={}", jaas.path()));
     Ok(combined_output(shell.args(command.split(' ')))?)
@@ -151,15 +156,15 @@ fn java_shell(zookeeper: &ZooKeeperInstall, server: &Server, jaas: &JaasFile, co
 fn java_client_logs_in_with_its_jaas_file() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
     let (jaas, wrong) = (JaasFile::new(BOB.0, BOB.1)?, JaasFile::new(BOB.0, "wrong")?);
-    for software in [Software::menagerie()?, Software::ZooKeeper(zookeeper.clone())] {
-        let server = Server::start_with(software.clone(), &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
+    for software in [ServerSoftware::menagerie()?, ServerSoftware::ZooKeeper(zookeeper.clone())] {
+        let server = ServerProcess::start_with(software.clone(), &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
         let printed = java_shell(&zookeeper, &server, &jaas, "whoami")?;
         assert!(printed.contains("state:SaslAuthenticated") && printed.contains("sasl: bob"), "{printed}");
         let printed = java_shell(&zookeeper, &server, &wrong, "ls /")?;
         assert!(printed.contains("state:AuthFailed"), "{printed}");
         // If the server has no SASL configured, a client with a JAAS file must fail instead of continuing
         // unauthenticated.
-        let printed = java_shell(&zookeeper, &Server::start(software)?, &jaas, "ls /")?;
+        let printed = java_shell(&zookeeper, &ServerProcess::start(software)?, &jaas, "ls /")?;
         assert!(printed.contains("state:AuthFailed") && printed.contains("AuthFailed for /"), "{printed}");
     }
     Ok(())
@@ -168,13 +173,13 @@ fn java_client_logs_in_with_its_jaas_file() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_logs_in_again_after_reconnecting() -> TestResult {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
-    for software in [Some(Software::menagerie()?), Software::zookeeper()?].into_iter().flatten() {
+    for software in [Some(ServerSoftware::menagerie()?), ServerSoftware::zookeeper()?].into_iter().flatten() {
         let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
-        let mut server = block_in_place(|| Server::start_with(software, &settings))?;
+        let mut server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
         let hosts = server.connect_string();
         let bob = Client::builder().hosts(&hosts).sasl(BOB.0, BOB.1).connect().await?;
-        let mine = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
-        bob.create("/mine", "1", mine).await?;
+        let creator_only = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
+        bob.create("/mine", "1", creator_only).await?;
         block_in_place(|| {
             server.kill()?;
             server.start_again()
@@ -201,16 +206,16 @@ const QUORUM_SASL_STEPS: [&str; 3] =
 /// A client's SASL identity must reach the leader when a follower of the other implementation forwards its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
-    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
-        let plan = QUORUM_SASL_STEPS.iter().fold(layout.builder(&both)?, |plan, key| plan.set(key, "true"));
-        let plan = plan.set(JAAS_CONFIG_KEY, jaas.path()).set(SASL_PROVIDER.0, SASL_PROVIDER.1);
-        let ensemble = block_in_place(|| layout.start(plan))?;
+        let builder = QUORUM_SASL_STEPS.iter().fold(layout.builder(&pair)?, |builder, key| builder.set(key, "true"));
+        let builder = builder.set(JAAS_CONFIG_KEY, jaas.path()).set(SASL_PROVIDER.0, SASL_PROVIDER.1);
+        let ensemble = block_in_place(|| layout.start(builder))?;
         let follower_hosts = ensemble.member(layout.client_member(&ensemble)?).connect_string();
         let bob = Client::builder().hosts(&follower_hosts).sasl(BOB.0, BOB.1).connect().await?;
-        let mine = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
-        bob.create("/mine", "1", mine).await?;
+        let creator_only = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
+        bob.create("/mine", "1", creator_only).await?;
         bob.set_data("/mine", "2", Version::Any).await?;
         let anonymous = Client::builder().hosts(&follower_hosts).connect().await?;
         let refused = anonymous.set_data("/mine", "3", Version::Any).await.err().and_then(|error| error.code());
@@ -223,11 +228,11 @@ async fn mixed_members_authenticate_each_other() -> TestResult {
 /// Appends `lines` to each member's configuration and restarts it, the leader last, while `writer` keeps writing.
 /// Checks that no write was lost.
 async fn rolling_reconfigure(
-    ensemble: &mut Ensemble,
-    mut writer: Writer,
+    ensemble: &mut ProcessEnsemble,
+    mut writer: VerifyingWriter,
     round: usize,
     lines: &str,
-) -> TestResult<Writer> {
+) -> TestResult<VerifyingWriter> {
     writer.begin_round(round).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let stop_flag = Arc::clone(&stop);
@@ -267,18 +272,18 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
     let clients = clients.replace("/etc/menagerie/jaas.conf", &file.display().to_string());
 
     // Include one ZooKeeper member if ZooKeeper is installed.
-    let menagerie = Software::menagerie()?;
-    let other = Software::zookeeper()?.unwrap_or_else(|| menagerie.clone());
-    let mut ensemble = block_in_place(|| EnsembleBuilder::new(&[other, menagerie.clone(), menagerie])?.start())?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let other = ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone());
+    let mut ensemble = block_in_place(|| ProcessEnsembleBuilder::new(&[other, menagerie.clone(), menagerie])?.start())?;
     let hosts = ensemble.connect_string();
-    let mut plain = Writer::connect(&hosts, "plain").await?;
+    let mut plain = VerifyingWriter::connect(&hosts, "plain").await?;
     let steps = std::iter::once(clients.as_str()).chain(members.split_inclusive('\n'));
     for (round, lines) in steps.enumerate() {
         plain = rolling_reconfigure(&mut ensemble, plain, round, lines).await?;
     }
     let builder = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION);
     let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
-    rolling_reconfigure(&mut ensemble, Writer::with_client(ann, "known").await?, 0, required).await?;
+    rolling_reconfigure(&mut ensemble, VerifyingWriter::with_client(ann, "known").await?, 0, required).await?;
     let anonymous = builder.connect().await?;
     assert!(anonymous.exists("/").await.is_err());
     Ok(())
@@ -287,8 +292,8 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
-    let server = Server::start_with(
-        Software::menagerie()?,
+    let server = ServerProcess::start_with(
+        ServerSoftware::menagerie()?,
         &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")],
     )?;
     let builder = Client::builder().hosts(server.connect_string());

@@ -1,5 +1,5 @@
 //! Tests TLS certificate validation with valid and invalid certificates. Menagerie must accept or reject each one as
-//! ZooKeeper does, unless the table marks it as an intentional difference.
+//! ZooKeeper does, unless its expected verdict is `RefusedByMenagerie`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use menagerie_core::client::{Client, ConnectFailure, State};
 use menagerie_core::security::tls::{TlsConfig, TlsFailure};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::{CertificateAndKey, CertificateAuthority, subject_params};
-use menagerie_integration::harness::server::Server as Process;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::{TestResult, port, workspace};
@@ -28,27 +28,28 @@ use tokio::task::block_in_place;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum CertVerdict {
     Accepted,
-    /// Rejected by both Menagerie and ZooKeeper.
+    /// The certificate is rejected by both Menagerie and ZooKeeper.
     Refused(TlsFailure),
-    /// Rejected by Menagerie, but accepted by ZooKeeper.
+    /// The certificate is rejected by Menagerie, but accepted by ZooKeeper.
     RefusedByMenagerie(TlsFailure),
 }
 
-type EditParams = fn(&mut CertificateParams);
+type EditCertParamsFn = fn(&mut CertificateParams);
 
 /// A test case: a description, a certificate with its key, and the expected result.
-type CertCase = (&'static str, CertificateAndKey, CertVerdict);
+type CertTestCase = (&'static str, CertificateAndKey, CertVerdict);
 
 fn dns(name: &str) -> SanType {
     SanType::DnsName(name.try_into().unwrap_or_else(|_| unreachable!("{name} is ASCII")))
 }
 
-/// The serial number that is revoked through `ssl.crlFile`, a setting that ZooKeeper does not have.
+/// The serial number of the certificate that the tests revoke through `ssl.crlFile`, a setting that ZooKeeper does not
+/// have.
 const REVOKED_SERIAL: u64 = 666;
 
-/// Cases that apply to both client and server certificates.
+/// Test cases that apply to both client and server certificates.
 #[rustfmt::skip]
-const COMMON_CASES: &[(&str, EditParams, CertVerdict)] = &[
+const COMMON_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
     ("signed by the CA", |_| {}, Accepted),
     ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(TlsFailure::OutOfDate)),
     ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(TlsFailure::OutOfDate)),
@@ -59,9 +60,9 @@ const COMMON_CASES: &[(&str, EditParams, CertVerdict)] = &[
     ("CA certificate used as a leaf", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained), RefusedByMenagerie(TlsFailure::UnknownIssuer)),
 ];
 
-/// Cases for server certificates only. The client connects to 127.0.0.1.
+/// Test cases for server certificates only. The client connects to 127.0.0.1.
 #[rustfmt::skip]
-const SERVER_CASES: &[(&str, EditParams, CertVerdict)] = &[
+const SERVER_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
     ("for the address alone", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())], Accepted),
     ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(TlsFailure::WrongName)),
     ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(TlsFailure::WrongName)),
@@ -87,58 +88,58 @@ fn self_signed(name: &str, is_ca: bool) -> TestResult<CertificateAndKey> {
     Ok(CertificateAndKey { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
 }
 
-/// Builds the test cases from `table` plus the chain and self-signed cases. Returns them with the PEM contents of the
-/// trust store.
+/// Builds the test cases from `table`, and adds cases for chains, X.509 version 1, self-signed certificates and an
+/// unknown CA. Returns them with the PEM contents of the trust store.
 fn build_cases(
     authority: &CertificateAuthority,
-    table: &[&[(&'static str, EditParams, CertVerdict)]],
-) -> TestResult<(Vec<CertCase>, String)> {
-    let mut rows = Vec::new();
+    table: &[&[(&'static str, EditCertParamsFn, CertVerdict)]],
+) -> TestResult<(Vec<CertTestCase>, String)> {
+    let mut cases = Vec::new();
     for (name, change, verdict) in table.iter().copied().flatten() {
-        rows.push((*name, authority.sign("peer", change)?, *verdict));
+        cases.push((*name, authority.sign("peer", change)?, *verdict));
     }
-    rows.extend(chains(authority)?);
-    let old = |name| workspace::read(format!("core/tests/tls_stores/version1/{name}"));
-    rows.push((
+    cases.extend(chains(authority)?);
+    let v1_file = |name| workspace::read(format!("core/tests/tls_stores/version1/{name}"));
+    cases.push((
         "X.509 version 1",
-        CertificateAndKey { certificate: old("leaf.crt")?, key: old("leaf.key")? },
+        CertificateAndKey { certificate: v1_file("leaf.crt")?, key: v1_file("leaf.key")? },
         Accepted,
     ));
-    // Java distinguishes trusted certificates by subject, so these two need different names.
+    // Java distinguishes trusted certificates by subject, so the two self-signed certificates need different names.
     let (self_signed_ca, peer) = (self_signed("authority", true)?, self_signed("peer", false)?);
     let trusted =
-        format!("{}{}{}{}", authority.pem(), old("authority.crt")?, self_signed_ca.certificate, peer.certificate);
-    rows.push(("self-signed CA certificate in the trust store", self_signed_ca, Accepted));
-    rows.push(("self-signed and in the trust store", peer, Accepted));
-    rows.push(("self-signed and not trusted", self_signed("stranger", false)?, Refused(TlsFailure::UnknownIssuer)));
-    rows.push((
+        format!("{}{}{}{}", authority.pem(), v1_file("authority.crt")?, self_signed_ca.certificate, peer.certificate);
+    cases.push(("self-signed CA certificate in the trust store", self_signed_ca, Accepted));
+    cases.push(("self-signed and in the trust store", peer, Accepted));
+    cases.push(("self-signed and not trusted", self_signed("stranger", false)?, Refused(TlsFailure::UnknownIssuer)));
+    cases.push((
         "self-signed CA certificate that is not trusted",
         self_signed("stranger", true)?,
         Refused(TlsFailure::UnknownIssuer),
     ));
-    rows.push((
+    cases.push((
         "signed by an unknown CA",
         CertificateAuthority::new()?.sign("peer", |_| {})?,
         Refused(TlsFailure::UnknownIssuer),
     ));
-    Ok((rows, trusted))
+    Ok((cases, trusted))
 }
 
 /// Returns the cases for certificates issued by an intermediate CA.
-fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertCase>> {
-    let table: [(&str, EditParams, bool, CertVerdict); 4] = [
+fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
+    let table: [(&str, EditCertParamsFn, bool, CertVerdict); 4] = [
         ("complete chain", |_| {}, true, Accepted),
         ("incomplete chain", |_| {}, false, Refused(TlsFailure::UnknownIssuer)),
         ("expired issuer", |params| params.not_after = date_time_ymd(2020, 1, 1), true, Refused(TlsFailure::OutOfDate)),
         ("issuer is not a CA", |params| params.is_ca = IsCa::ExplicitNoCa, true, Refused(TlsFailure::UnknownIssuer)),
     ];
-    let rows = table.into_iter().map(|(name, change, is_whole, verdict)| {
+    let cases = table.into_iter().map(|(name, change, includes_issuer, verdict)| {
         let issuer = authority.intermediate(name, change)?;
         let mut identity = issuer.sign("peer", |_| {})?;
-        identity.certificate.extend(is_whole.then(|| issuer.pem()));
+        identity.certificate.extend(includes_issuer.then(|| issuer.pem()));
         Ok((name, identity, verdict))
     });
-    rows.collect()
+    cases.collect()
 }
 
 fn expected_failure(verdict: CertVerdict) -> Option<TlsFailure> {
@@ -176,16 +177,16 @@ async fn outcome(hosts: &str, tls: TlsConfig) -> Option<TlsFailure> {
 #[tokio::test(flavor = "multi_thread")]
 async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let (rows, trusted) = build_cases(&authority, &[COMMON_CASES, SERVER_CASES])?;
+    let (cases, trusted) = build_cases(&authority, &[COMMON_CASES, SERVER_CASES])?;
     let mut servers = Vec::new();
-    for (_, identity, _) in &rows {
+    for (_, identity, _) in &cases {
         let data = tempfile::tempdir()?;
         servers.push((server(identity, &trusted, &data).await?, data));
     }
     let tls =
         TlsConfig { revoked: Some(authority.revoke(REVOKED_SERIAL)?), ..TlsConfig::trusting_pem(trusted.clone()) };
     let address = |server: &Server| server.address();
-    for ((name, _, verdict), (server, _)) in rows.iter().zip(&servers) {
+    for ((name, _, verdict), (server, _)) in cases.iter().zip(&servers) {
         let hosts = address(server).to_string();
         let actual = outcome(&hosts, tls.clone()).await;
         assert_eq!(actual, expected_failure(*verdict), "{name}");
@@ -198,8 +199,8 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
         let trust = authority.write("trusted.pem", &trusted)?;
         let ports: Vec<u16> = servers.iter().map(|(server, _)| address(server).port()).collect();
         let verdicts = block_in_place(|| zookeeper.tls_verdicts(&trust, &ports))?;
-        assert_eq!(verdicts.len(), rows.len(), "{verdicts:#?}");
-        for ((name, _, verdict), zookeeper_verdict) in rows.iter().zip(verdicts) {
+        assert_eq!(verdicts.len(), cases.len(), "{verdicts:#?}");
+        for ((name, _, verdict), zookeeper_verdict) in cases.iter().zip(verdicts) {
             println!("{name}: {verdict:?}; ZooKeeper: {}", zookeeper_verdict.split(':').next().unwrap_or_default());
             assert_eq!(zookeeper_verdict == "accepted", !matches!(verdict, Refused(_)), "{name}: {zookeeper_verdict}");
         }
@@ -210,14 +211,14 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let for_servers: &[(&str, EditParams, CertVerdict)] = &[(
+    let for_servers: &[(&str, EditCertParamsFn, CertVerdict)] = &[(
         "for servers",
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
         Refused(TlsFailure::WrongPurpose),
     )];
-    let (rows, trusted) = build_cases(&authority, &[COMMON_CASES, for_servers])?;
+    let (cases, trusted) = build_cases(&authority, &[COMMON_CASES, for_servers])?;
     let (identity, trust) = (authority.key_store("server")?, authority.write("trusted.pem", &trusted)?);
-    let software = [Some(Software::menagerie()?), Software::zookeeper()?];
+    let software = [Some(ServerSoftware::menagerie()?), ServerSoftware::zookeeper()?];
     for software in software.into_iter().flatten() {
         let number = port::free()?.to_string();
         let settings = [
@@ -227,9 +228,9 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
             ("ssl.trustStore.location", &trust.display().to_string()),
             ("ssl.crlFile", &authority.revoke(REVOKED_SERIAL)?.display().to_string()),
         ];
-        let is_menagerie = matches!(software, Software::Menagerie(_));
-        let server = block_in_place(|| Process::start_with(software, &settings))?;
-        for (name, identity, verdict) in &rows {
+        let is_menagerie = matches!(software, ServerSoftware::Menagerie(_));
+        let server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
+        for (name, identity, verdict) in &cases {
             let tls = TlsConfig::trusting_pem(trusted.clone()).identity_pem(identity.pem());
             let is_refused = outcome(&format!("127.0.0.1:{number}"), tls).await.is_some();
             let expected = matches!(verdict, Refused(_)) || (is_menagerie && matches!(verdict, RefusedByMenagerie(_)));
@@ -243,13 +244,13 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
 /// Presenting the public certificate without its private key must fail.
 #[test]
 fn version_1_certificate_requires_its_private_key() -> TestResult {
-    let old = |name| workspace::root().join("core/tests/tls_stores/version1").join(name);
-    let trust = old("authority.crt").display().to_string();
-    let secured = TlsServer::start(Software::menagerie()?, &[("ssl.trustStore.location", &trust)])?;
+    let v1_file = |name| workspace::root().join("core/tests/tls_stores/version1").join(name);
+    let trust = v1_file("authority.crt").display().to_string();
+    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("ssl.trustStore.location", &trust)])?;
     for version in rustls::ALL_VERSIONS {
-        for (key, is_served) in [(old("leaf.key"), true), (secured.authority.key_store("other")?, false)] {
+        for (key, is_served) in [(v1_file("leaf.key"), true), (secured.authority.key_store("other")?, false)] {
             let key = any_supported_type(&PrivateKeyDer::from_pem_file(key)?)?;
-            let identity = CertifiedKey::new(vec![CertificateDer::from_pem_file(old("leaf.crt"))?], key);
+            let identity = CertifiedKey::new(vec![CertificateDer::from_pem_file(v1_file("leaf.crt"))?], key);
             let mut config = secured.rustls_config(version)?;
             Arc::make_mut(&mut config).client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
             assert_eq!(secured.ruok(&config).is_ok(), is_served, "{version:?}: {}", secured.server.log_tail());

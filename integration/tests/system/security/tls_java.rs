@@ -4,7 +4,7 @@
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
@@ -23,7 +23,7 @@ fn check_identities(java: &ZooKeeperInstall, version: &str) -> TestResult {
     let jaas = JaasFile::new("bob", "bob-secret")?;
     let path = jaas.path();
     let secured = TlsServer::start(
-        Software::menagerie()?,
+        ServerSoftware::menagerie()?,
         &[("ssl.clientAuth", "want"), (JAAS_CONFIG_KEY, path), SASL_PROVIDER],
     )?;
     for name in [Some("alice"), None] {

@@ -8,8 +8,8 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::faults::rolling::RollingMigration;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, MemberRole};
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
 use rcgen::SanType;
@@ -21,15 +21,18 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Enables quorum TLS in `plan`, with one certificate shared by all members.
-fn with_quorum_tls(plan: EnsembleBuilder, authority: &CertificateAuthority) -> TestResult<EnsembleBuilder> {
-    let plan =
-        plan.set("sslQuorum", "true").set("ssl.quorum.keyStore.location", &text(&authority.key_store("member")?));
-    Ok(plan.set("ssl.quorum.trustStore.location", &text(&authority.trust_store()?)))
+/// Enables quorum TLS in `builder`, with one certificate shared by all members.
+fn with_quorum_tls(
+    builder: ProcessEnsembleBuilder,
+    authority: &CertificateAuthority,
+) -> TestResult<ProcessEnsembleBuilder> {
+    let builder =
+        builder.set("sslQuorum", "true").set("ssl.quorum.keyStore.location", &text(&authority.key_store("member")?));
+    Ok(builder.set("ssl.quorum.trustStore.location", &text(&authority.trust_store()?)))
 }
 
 /// Creates a large znode through each member, then waits until all members have the same state.
-async fn write_through_each_member(ensemble: &mut Ensemble) -> TestResult {
+async fn write_through_each_member(ensemble: &mut ProcessEnsemble) -> TestResult {
     for member in ensemble.members() {
         let client = Client::connect(&member.connect_string()).await?;
         let path = format!("/{}", member.spec().id);
@@ -38,14 +41,15 @@ async fn write_through_each_member(ensemble: &mut Ensemble) -> TestResult {
     update_and_converge(ensemble).await
 }
 
-/// Also covers a SNAP sync over TLS, by wiping and restarting the leader.
+/// Three Menagerie members replicate writes over TLS. The test also wipes and restarts the leader, to cover a SNAP sync
+/// over TLS.
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_members_communicate_over_tls() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let menagerie = Software::menagerie()?;
-    let plan = EnsembleBuilder::three(&menagerie)?.set("forceSnapshotSync", "true");
-    let plan = with_quorum_tls(plan, &authority)?;
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let builder = ProcessEnsembleBuilder::three(&menagerie)?.set("forceSnapshotSync", "true");
+    let builder = with_quorum_tls(builder, &authority)?;
+    let mut ensemble = block_in_place(|| builder.start())?;
     write_through_each_member(&mut ensemble).await?;
     let leader = block_in_place(|| ensemble.wait_for_leader())?;
     block_in_place(|| -> TestResult {
@@ -61,17 +65,17 @@ async fn menagerie_members_communicate_over_tls() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_communicate_over_tls() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let authority = CertificateAuthority::new()?;
-    let menagerie = Software::menagerie()?;
+    let menagerie = ServerSoftware::menagerie()?;
     // Use both orders so that each implementation connects to the other on both ports. On the election port, the higher
     // id connects.
     for members in [
         [menagerie.clone(), zookeeper.clone(), menagerie.clone()],
         [zookeeper.clone(), menagerie.clone(), zookeeper.clone()],
     ] {
-        let plan = with_quorum_tls(EnsembleBuilder::new(&members)?, &authority)?;
-        let mut ensemble = block_in_place(|| plan.start())?;
+        let builder = with_quorum_tls(ProcessEnsembleBuilder::new(&members)?, &authority)?;
+        let mut ensemble = block_in_place(|| builder.start())?;
         write_through_each_member(&mut ensemble).await?;
         let leader = block_in_place(|| ensemble.wait_for_leader())?;
         block_in_place(|| -> TestResult {
@@ -86,7 +90,7 @@ async fn mixed_members_communicate_over_tls() -> TestResult {
     Ok(())
 }
 
-async fn update_and_converge(ensemble: &mut Ensemble) -> TestResult {
+async fn update_and_converge(ensemble: &mut ProcessEnsemble) -> TestResult {
     for member in ensemble.members() {
         let client = Client::connect(&member.connect_string()).await?;
         // Members record a digest every 128 transactions, so write past the next one.
@@ -98,11 +102,12 @@ async fn update_and_converge(ensemble: &mut Ensemble) -> TestResult {
     Ok(())
 }
 
-/// Without this check, any host that can reach the quorum ports could join the ensemble.
+/// Members must reject a peer that uses no TLS, or whose certificate is from an unknown CA or for another address.
+/// Otherwise any host that can reach the quorum ports could join the ensemble.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
     let (authority, unknown_ca) = (CertificateAuthority::new()?, CertificateAuthority::new()?);
-    let menagerie = Software::menagerie()?;
+    let menagerie = ServerSoftware::menagerie()?;
     let elsewhere = authority.sign("elsewhere", |params| {
         params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())];
     })?;
@@ -113,8 +118,8 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
         ("ssl.quorum.keyStore.location", unknown.as_str(), "not signed by a trusted CA", "local keyStore"),
         ("ssl.quorum.keyStore.location", elsewhere.as_str(), "ssl.quorum.clientHostnameVerification", ""),
     ] {
-        let plan = with_quorum_tls(EnsembleBuilder::three(&menagerie)?, &authority)?;
-        let mut ensemble = plan.set_for(3, key, value).prepare()?;
+        let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?, &authority)?;
+        let mut ensemble = builder.set_for(3, key, value).prepare()?;
         block_in_place(|| -> TestResult {
             ensemble.start_all()?;
             ensemble.wait_until_serving(1)?;
@@ -134,9 +139,9 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_observer_is_verified_by_its_address() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let menagerie = Software::menagerie()?;
-    let plan = with_quorum_tls(EnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
-    let mut ensemble = block_in_place(|| plan.start())?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
+    let mut ensemble = block_in_place(|| builder.start())?;
     let joiner = ensemble.add(menagerie, MemberRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
     block_in_place(|| ensemble.wait_until_serving(joiner))?;
@@ -167,8 +172,9 @@ fn round_settings(page: &str, number: usize, authority: &CertificateAuthority) -
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let menagerie = Software::menagerie()?;
-    let mut rolling = RollingMigration::start(&Software::zookeeper()?.unwrap_or_else(|| menagerie.clone())).await?;
+    let menagerie = ServerSoftware::menagerie()?;
+    let mut rolling =
+        RollingMigration::start(&ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone())).await?;
     let page = workspace::read(PAGE)?;
     for number in 1..=3 {
         let settings = round_settings(&page, number, &authority)?;
@@ -190,11 +196,11 @@ async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
 /// Replaces three ZooKeeper members with Menagerie one at a time, with quorum TLS enabled throughout.
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_tls_ensemble_migrates_to_menagerie() -> TestResult {
-    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let authority = CertificateAuthority::new()?;
-    let plan = with_quorum_tls(EnsembleBuilder::three(&zookeeper)?, &authority)?;
-    let ensemble = block_in_place(|| plan.start())?;
+    let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&zookeeper)?, &authority)?;
+    let ensemble = block_in_place(|| builder.start())?;
     let mut rolling = RollingMigration::with_ensemble(ensemble).await?;
-    rolling.migrate_to(&Software::menagerie()?).await?;
+    rolling.migrate_to(&ServerSoftware::menagerie()?).await?;
     rolling.finish().await
 }

@@ -1,24 +1,24 @@
 //! Tests `menagerie cli`, `bench` and `migrate` against TLS servers, configured with a Java client properties file.
 
 use menagerie_core::wire::CreateMode;
-use menagerie_integration::harness::binary::{self, Profile};
+use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::EnsembleBuilder;
+use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::process::combined_output;
-use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
 use menagerie_integration::{TestResult, port, workspace};
 
 /// Runs `menagerie <tool> --client-configuration <file> <args>` and returns its output.
 fn run(tool: &str, authority: &CertificateAuthority, args: &[&str]) -> TestResult<String> {
-    let mut command = binary::binary(Profile::Dev)?.command();
+    let mut command = binary::binary(CargoProfile::Dev)?.command();
     command.args([tool, "--client-configuration"]).arg(authority.java_properties(Some("alice"))?);
     Ok(combined_output(command.args(args))?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shell_and_bench_connect_over_tls() -> TestResult {
-    let secured = TlsServer::start(Software::menagerie()?, &[])?;
+    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
     let printed = run("cli", &secured.authority, &["-server", &secured.hosts(), "whoami"])?;
     let page = workspace::read("book/src/operating/encryption.md")?;
     let shown = page.split("client.properties whoami\n").nth(1).and_then(|rest| rest.split("```").next());
@@ -36,10 +36,10 @@ async fn shell_and_bench_connect_over_tls() -> TestResult {
 
 #[test]
 fn migrate_queries_both_implementations_over_tls() -> TestResult {
-    let menagerie = Software::menagerie()?;
+    let menagerie = ServerSoftware::menagerie()?;
     let authority = CertificateAuthority::new()?;
-    let mut plan = EnsembleBuilder::new(&[
-        Software::zookeeper()?.unwrap_or_else(|| menagerie.clone()),
+    let mut builder = ProcessEnsembleBuilder::new(&[
+        ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone()),
         menagerie.clone(),
         menagerie,
     ])?
@@ -49,9 +49,9 @@ fn migrate_queries_both_implementations_over_tls() -> TestResult {
     .set("ssl.trustStore.location", &authority.trust_store()?.display().to_string());
     let ports = [port::free()?, port::free()?, port::free()?];
     for (id, port) in (1..).zip(ports) {
-        plan = plan.set_for(id, "secureClientPort", &port.to_string());
+        builder = builder.set_for(id, "secureClientPort", &port.to_string());
     }
-    let mut ensemble = plan.start()?;
+    let mut ensemble = builder.start()?;
     let files = [1, 2, 3].map(|id| ensemble.member(id).config_path().display().to_string());
     // The plaintext ports are up by now, but a JVM initialises TLS during its first handshakes. On a busy machine that
     // exceeds the tool's timeout, so retry.
@@ -61,7 +61,7 @@ fn migrate_queries_both_implementations_over_tls() -> TestResult {
         let serving = || report.lines().filter(|line| line.contains("follower") || line.contains("leader"));
         ports.iter().all(|port| serving().any(|line| line.contains(&format!(":{port}")))).then_some(())
     })?;
-    let report = combined_output(binary::binary(Profile::Dev)?.command().args([
+    let report = combined_output(binary::binary(CargoProfile::Dev)?.command().args([
         "migrate",
         "--connect",
         &format!("127.0.0.1:{}", ports[2]),

@@ -13,9 +13,9 @@ use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, ContainerRequest, GenericImage, Image, ImageExt};
 
 use super::engine::DockerEngine;
-use super::image::{ENVIRONMENT, Menagerie};
+use super::image::{ENVIRONMENT, MenagerieImage};
 use crate::testing::leaks::four_letter_word;
-use crate::testing::{Result, Service, WAIT_TIMEOUT, eventually};
+use crate::testing::{Result, TestService, WAIT_TIMEOUT, eventually};
 
 /// The timeout for a `srvr` query. A paused member accepts connections but never replies.
 const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,8 +39,8 @@ const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
-/// use menagerie_recipes::testing::container::Ensemble;
-/// let ensemble = Ensemble::start(3).await?;
+/// use menagerie_recipes::testing::container::DockerEnsemble;
+/// let ensemble = DockerEnsemble::start(3).await?;
 /// ensemble.partition(&[ensemble.leader().await?]).await?;
 /// // The other two members elect a new leader.
 /// ensemble.heal().await?;
@@ -49,33 +49,34 @@ const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Ensemble {
-    members: BTreeMap<ServerId, Member>,
-    settings: EnsembleBuilder,
+pub struct DockerEnsemble {
+    members: BTreeMap<ServerId, MemberContainer>,
+    settings: DockerEnsembleBuilder,
     /// The network for the published client ports. Members have no aliases on it.
     client_network: String,
     member_network: String,
     /// The network for the other side of a partition.
     spare_network: String,
-    /// Must be the last field: networks and volumes can be removed only after their containers.
+    /// The Docker connection, which removes the networks and volumes on drop. It must be the last field, so that the
+    /// containers are removed first.
     engine: DockerEngine,
 }
 
 #[derive(Debug)]
-struct Member {
+struct MemberContainer {
     container: ContainerAsync<GenericImage>,
     port: u16,
     volume: String,
 }
 
-impl EnsembleBuilder {
+impl DockerEnsembleBuilder {
     /// Starts the members and waits until all of them serve clients.
     ///
     /// # Errors
     /// Fails if the Docker engine is unreachable, the image does not exist or a member does not start.
-    pub async fn start(self) -> Result<Ensemble> {
+    pub async fn start(self) -> Result<DockerEnsemble> {
         let mut engine = DockerEngine::connect(format!("{}:{}", self.image.name(), self.image.tag())).await?;
-        let mut ensemble = Ensemble {
+        let mut ensemble = DockerEnsemble {
             members: BTreeMap::new(),
             settings: self.clone(),
             client_network: engine.create_network(false).await?,
@@ -92,15 +93,15 @@ impl EnsembleBuilder {
     }
 }
 
-impl Ensemble {
+impl DockerEnsemble {
     /// Starts `members` members with default settings and waits until all of them serve clients.
     pub async fn start(members: usize) -> Result<Self> {
         Self::builder(members).start().await
     }
 
     /// Creates a builder for an ensemble of `members` members.
-    pub fn builder(members: usize) -> EnsembleBuilder {
-        EnsembleBuilder::new(members)
+    pub fn builder(members: usize) -> DockerEnsembleBuilder {
+        DockerEnsembleBuilder::new(members)
     }
 
     /// Returns the members' server IDs.
@@ -110,7 +111,7 @@ impl Ensemble {
 
     /// Returns a connect string that lists all members.
     pub fn connect_string(&self) -> String {
-        self.members.values().map(Member::address).collect::<Vec<_>>().join(",")
+        self.members.values().map(MemberContainer::address).collect::<Vec<_>>().join(",")
     }
 
     /// Returns the client address of one member as `host:port`.
@@ -118,9 +119,9 @@ impl Ensemble {
         Ok(self.member(id)?.address())
     }
 
-    /// Returns a `Service` for this ensemble, which provides clients, proxies and leak checks.
-    pub fn service(&self) -> Service {
-        Service::external(self.connect_string())
+    /// Returns a `TestService` for this ensemble, which provides clients, proxies and leak checks.
+    pub fn service(&self) -> TestService {
+        TestService::external(self.connect_string())
     }
 
     /// Returns a member's container, for reading its log or running commands in it.
@@ -172,13 +173,13 @@ impl Ensemble {
     /// Replaces a member with a new container of `image` on the same data, as one step of a rolling upgrade.
     ///
     /// Does not wait until the member serves clients.
-    pub async fn replace(&mut self, id: ServerId, image: &Menagerie) -> Result {
+    pub async fn replace(&mut self, id: ServerId, image: &MenagerieImage) -> Result {
         self.stop_member(id).await?;
-        let Member { port, volume, .. } = self.member(id)?;
+        let MemberContainer { port, volume, .. } = self.member(id)?;
         self.run(id, image, *port, volume.clone()).await
     }
 
-    /// Freezes a member until [`Ensemble::resume`] is called. Its connections stay open.
+    /// Freezes a member until [`DockerEnsemble::resume`] is called. Its connections stay open.
     pub async fn pause(&self, id: ServerId) -> Result {
         Ok(self.container(id)?.pause().await?)
     }
@@ -188,7 +189,7 @@ impl Ensemble {
         Ok(self.container(id)?.unpause().await?)
     }
 
-    /// Disconnects a member from its peers and from clients until [`Ensemble::heal`] is called.
+    /// Disconnects a member from its peers and from clients until [`DockerEnsemble::heal`] is called.
     pub async fn disconnect(&self, id: ServerId) -> Result {
         self.engine.attach(self.container(id)?.id(), &[]).await
     }
@@ -207,7 +208,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Reverts [`Ensemble::partition`] and [`Ensemble::disconnect`].
+    /// Reverts [`DockerEnsemble::partition`] and [`DockerEnsemble::disconnect`].
     pub async fn heal(&self) -> Result {
         self.partition(&[]).await
     }
@@ -218,7 +219,7 @@ impl Ensemble {
         self.heal().await
     }
 
-    /// Fills `bytes` of a member's [disk](EnsembleBuilder::disk_size) with a ballast file.
+    /// Fills `bytes` of a member's [disk](DockerEnsembleBuilder::disk_size) with a ballast file.
     ///
     /// Each call replaces the previous file, so passing 0 frees the space.
     pub async fn occupy_disk(&self, id: ServerId, bytes: usize) -> Result {
@@ -228,14 +229,14 @@ impl Ensemble {
         Ok(helper.with_host_config_modifier(|host| host.publish_all_ports = None).start().await?.rm().await?)
     }
 
-    async fn run(&mut self, id: ServerId, image: &Menagerie, port: u16, volume: String) -> Result {
+    async fn run(&mut self, id: ServerId, image: &MenagerieImage, port: u16, volume: String) -> Result {
         let mut request = self.request(image, &volume).with_env_var("ZOO_MY_ID", id.to_string());
         for (name, value) in &self.settings.environment {
             request = request.with_env_var(name, value);
         }
         let request = request.with_host_config_modifier(move |host| {
             let binding = PortBinding { host_ip: Some("127.0.0.1".to_owned()), host_port: Some(port.to_string()) };
-            host.port_bindings = Some([(format!("{}/tcp", Menagerie::CLIENT_PORT), Some(vec![binding]))].into());
+            host.port_bindings = Some([(format!("{}/tcp", MenagerieImage::CLIENT_PORT), Some(vec![binding]))].into());
             host.publish_all_ports = None;
             // Disable external DNS, so that the name of an absent member cannot resolve to a real host named `zk1`.
             host.dns = Some(vec!["127.0.0.1".to_owned()]);
@@ -243,13 +244,13 @@ impl Ensemble {
         let container = request.start().await.map_err(|error| {
             format!("cannot start member {id}: {error}; was the image built (`core/packaging/build image`)?")
         })?;
-        self.members.insert(id, Member { container, port, volume });
+        self.members.insert(id, MemberContainer { container, port, volume });
         self.attach(id, &self.member_network).await
     }
 
-    /// Builds a container request from a `GenericImage`. Starting [`Menagerie`] itself would wait for the server to
-    /// serve clients, which a single member cannot do without a quorum.
-    fn request(&self, image: &Menagerie, volume: &str) -> ContainerRequest<GenericImage> {
+    /// Builds a container request from a `GenericImage`. Starting [`MenagerieImage`] itself would wait for the server
+    /// to serve clients, which a single member cannot do without a quorum.
+    fn request(&self, image: &MenagerieImage, volume: &str) -> ContainerRequest<GenericImage> {
         let request = GenericImage::new(image.name(), image.tag()).with_labels(self.engine.labels.clone());
         request.with_network(&self.client_network).with_mount(Mount::volume_mount(volume, "/data"))
     }
@@ -259,12 +260,12 @@ impl Ensemble {
         self.engine.attach(self.container(id)?.id(), &networks).await
     }
 
-    fn member(&self, id: ServerId) -> Result<&Member> {
+    fn member(&self, id: ServerId) -> Result<&MemberContainer> {
         self.members.get(&id).ok_or_else(|| format!("no member {id}; the members are {:?}", self.ids()).into())
     }
 }
 
-impl Member {
+impl MemberContainer {
     fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
@@ -286,27 +287,27 @@ const MEMBER_ENVIRONMENT: [(&str, &str); 5] = [
     ("ZOO_LISTEN_ALLIPS_ENABLED", "true"),
 ];
 
-/// A builder for an [`Ensemble`](super::Ensemble).
+/// A builder for a [`DockerEnsemble`](super::DockerEnsemble).
 ///
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
-/// use menagerie_recipes::testing::container::Ensemble;
-/// let ensemble = Ensemble::builder(5).env("ZOO_SNAPCOUNT", "100").start().await?;
+/// use menagerie_recipes::testing::container::DockerEnsemble;
+/// let ensemble = DockerEnsemble::builder(5).env("ZOO_SNAPCOUNT", "100").start().await?;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-pub struct EnsembleBuilder {
+pub struct DockerEnsembleBuilder {
     pub(super) members: usize,
-    pub(super) image: Menagerie,
+    pub(super) image: MenagerieImage,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) disk_size: Option<usize>,
 }
 
-impl EnsembleBuilder {
+impl DockerEnsembleBuilder {
     pub(super) fn new(members: usize) -> Self {
         let servers: Vec<_> = (1..=members).map(|id| format!("server.{id}=zk{id}:2888:3888;2181")).collect();
-        let builder = Self { members, image: Menagerie::default(), environment: BTreeMap::new(), disk_size: None };
+        let builder = Self { members, image: MenagerieImage::default(), environment: BTreeMap::new(), disk_size: None };
         let builder = builder.env("ZOO_SERVERS", servers.join(" ")).env("ZOO_STANDALONE_ENABLED", "false");
         ENVIRONMENT
             .into_iter()
@@ -315,7 +316,7 @@ impl EnsembleBuilder {
     }
 
     /// Sets the image that the members start with.
-    pub fn image(mut self, image: Menagerie) -> Self {
+    pub fn image(mut self, image: MenagerieImage) -> Self {
         self.image = image;
         self
     }

@@ -17,20 +17,20 @@ pub const IMAGE_VARIABLE: &str = "MENAGERIE_TEST_IMAGE";
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::Client;
-/// use menagerie_recipes::testing::container::{Menagerie, testcontainers::runners::AsyncRunner};
-/// let server = Menagerie::default().start().await?;
-/// let port = server.get_host_port_ipv4(Menagerie::CLIENT_PORT).await?;
+/// use menagerie_recipes::testing::container::{MenagerieImage, testcontainers::runners::AsyncRunner};
+/// let server = MenagerieImage::default().start().await?;
+/// let port = server.get_host_port_ipv4(MenagerieImage::CLIENT_PORT).await?;
 /// let client = Client::connect(format!("127.0.0.1:{port}")).await?;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-pub struct Menagerie {
+pub struct MenagerieImage {
     name: String,
     tag: String,
 }
 
-impl Menagerie {
+impl MenagerieImage {
     /// The client port inside the container.
     pub const CLIENT_PORT: u16 = 2181;
     /// The port of `/metrics` and `/readyz` inside the container.
@@ -40,18 +40,18 @@ impl Menagerie {
     pub fn new(image: &str) -> Self {
         // A colon followed by a slash belongs to a registry's port, not to a tag.
         let (name, tag) = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"));
-        Menagerie { name: name.to_owned(), tag: tag.to_owned() }
+        MenagerieImage { name: name.to_owned(), tag: tag.to_owned() }
     }
 }
 
 /// Selects the image named by [`IMAGE_VARIABLE`], or `menagerie:latest` if the variable is not set.
-impl Default for Menagerie {
+impl Default for MenagerieImage {
     fn default() -> Self {
-        Menagerie::new(std::env::var(IMAGE_VARIABLE).as_deref().unwrap_or("menagerie"))
+        MenagerieImage::new(std::env::var(IMAGE_VARIABLE).as_deref().unwrap_or("menagerie"))
     }
 }
 
-impl Image for Menagerie {
+impl Image for MenagerieImage {
     fn name(&self) -> &str {
         &self.name
     }
@@ -75,8 +75,8 @@ impl Image for Menagerie {
     }
 }
 
-/// The server settings that [`Service`](crate::testing::Service) requires. The per-address connection limit is off
-/// because all test clients share one address.
+/// The server settings that [`TestService`](crate::testing::TestService) requires. The per-address connection limit is
+/// off because all test clients share one address.
 pub(super) const ENVIRONMENT: [(&str, &str); 4] = [
     ("ZOO_4LW_COMMANDS_WHITELIST", "*"),
     ("ZOO_MAX_CLIENT_CNXNS", "0"),

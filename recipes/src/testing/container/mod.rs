@@ -4,10 +4,10 @@
 //!
 //! ```no_run
 //! # async fn test() -> menagerie_recipes::testing::Result {
-//! use menagerie_recipes::testing::container::Ensemble;
+//! use menagerie_recipes::testing::container::DockerEnsemble;
 //! use menagerie_recipes::{Lock, LossPolicy};
 //!
-//! let ensemble = Ensemble::start(3).await?;
+//! let ensemble = DockerEnsemble::start(3).await?;
 //! let client = ensemble.service().client().await?;
 //! let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
 //! ensemble.kill(ensemble.leader().await?).await?;
@@ -23,7 +23,7 @@ mod engine;
 mod ensemble;
 mod image;
 
-pub use ensemble::Ensemble;
-pub use ensemble::EnsembleBuilder;
-pub use image::{IMAGE_VARIABLE, Menagerie};
+pub use ensemble::DockerEnsemble;
+pub use ensemble::DockerEnsembleBuilder;
+pub use image::{IMAGE_VARIABLE, MenagerieImage};
 pub use testcontainers;

@@ -21,10 +21,10 @@ use super::{LONG_SESSION_TIMEOUT, Result};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_core::wire::{CreateMode, OpCode};
-/// use menagerie_recipes::testing::{Fault, Service};
-/// let service = Service::server().await?;
+/// use menagerie_recipes::testing::{ProxyFault, TestService};
+/// let service = TestService::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
-/// let cases = [(Fault::BeforeRequest(OpCode::Create2), false), (Fault::BeforeReply(OpCode::Create2), true)];
+/// let cases = [(ProxyFault::BeforeRequest(OpCode::Create2), false), (ProxyFault::BeforeReply(OpCode::Create2), true)];
 /// for (fault, is_created) in cases {
 ///     proxy.inject(fault);
 ///     let error = client.create("/node", "", CreateMode::Persistent).await.expect_err("the connection broke");
@@ -36,14 +36,14 @@ use super::{LONG_SESSION_TIMEOUT, Result};
 /// # }
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub enum ProxyFault {
     /// Drops the connection before the request reaches the server.
     BeforeRequest(OpCode),
     /// Lets the server process the request, then drops the connection before the reply reaches the client.
     BeforeReply(OpCode),
 }
 
-/// A TCP proxy that injects connection failures. Clients connect to [`Proxy::hosts`] instead of the service.
+/// A TCP proxy that injects connection failures. Clients connect to [`FaultProxy::hosts`] instead of the service.
 ///
 /// Dropping the proxy closes all its connections and its listener.
 ///
@@ -51,11 +51,11 @@ pub enum Fault {
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_core::wire::{CreateMode, OpCode};
-/// use menagerie_recipes::testing::{Fault, Service};
-/// let service = Service::server().await?;
+/// use menagerie_recipes::testing::{ProxyFault, TestService};
+/// let service = TestService::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
 ///
-/// proxy.inject(Fault::BeforeReply(OpCode::Create2));
+/// proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
 /// let error = client.create("/node", "", CreateMode::Persistent).await.expect_err("the reply was lost");
 /// assert!(error.may_have_applied());
 /// assert!(client.exists("/node").await?.is_some());
@@ -63,19 +63,19 @@ pub enum Fault {
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Proxy {
+pub struct FaultProxy {
     address: SocketAddr,
-    state: Arc<ProxyState>,
+    state: Arc<FaultProxyState>,
     /// The accept task, which owns the tasks of all connections.
     _accepting: JoinSet<()>,
 }
 
 #[derive(Debug)]
-struct ProxyState {
+struct FaultProxyState {
     /// The addresses of the service's servers.
     upstream: Vec<String>,
     /// The pending faults, in the order in which they fire.
-    faults: Mutex<VecDeque<Fault>>,
+    faults: Mutex<VecDeque<ProxyFault>>,
     /// The number of requests received from clients, by opcode.
     request_counts: Mutex<BTreeMap<i32, usize>>,
     /// Whether the pending fault also starts a partition.
@@ -86,7 +86,7 @@ struct ProxyState {
     open: watch::Sender<bool>,
 }
 
-impl Proxy {
+impl FaultProxy {
     /// Starts a proxy for `upstream` on a free port of 127.0.0.1.
     ///
     /// `upstream` is a comma-separated list of `host:port` addresses. New connections go to these servers in rotation,
@@ -97,7 +97,7 @@ impl Proxy {
     pub async fn start(upstream: &str) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
-        let state = Arc::new(ProxyState {
+        let state = Arc::new(FaultProxyState {
             upstream: upstream.split(',').map(str::to_owned).collect(),
             faults: Mutex::default(),
             request_counts: Mutex::default(),
@@ -107,7 +107,7 @@ impl Proxy {
         });
         let mut accepting = JoinSet::new();
         accepting.spawn(relay::accept(listener, Arc::clone(&state)));
-        Ok(Proxy { address, state, _accepting: accepting })
+        Ok(FaultProxy { address, state, _accepting: accepting })
     }
 
     /// Returns the proxy's address as a connect string.
@@ -115,7 +115,8 @@ impl Proxy {
         self.address.to_string()
     }
 
-    /// Connects a client through this proxy, with the same settings as [`Service::client`](super::Service::client).
+    /// Connects a client through this proxy, with the same settings as
+    /// [`TestService::client`](super::TestService::client).
     ///
     /// # Errors
     /// Fails if no session can be established.
@@ -128,7 +129,7 @@ impl Proxy {
         self.state.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// Closes all connections and rejects new ones until [`Proxy::heal`] is called.
+    /// Closes all connections and rejects new ones until [`FaultProxy::heal`] is called.
     ///
     /// To the client this looks like a network partition, and to the server like a dead client. No more traffic is
     /// forwarded once this method returns.
@@ -144,18 +145,18 @@ impl Proxy {
     }
 
     /// Injects `fault` once, at the next request that has its opcode. Replaces any pending faults.
-    pub fn inject(&self, fault: Fault) {
+    pub fn inject(&self, fault: ProxyFault) {
         self.inject_all([fault]);
     }
 
-    /// Like [`Proxy::inject`], but for a sequence of faults that fire in order. Replaces any pending faults.
-    pub fn inject_all(&self, faults: impl IntoIterator<Item = Fault>) {
+    /// Like [`FaultProxy::inject`], but for a sequence of faults that fire in order. Replaces any pending faults.
+    pub fn inject_all(&self, faults: impl IntoIterator<Item = ProxyFault>) {
         self.state.partition_on_fault.store(false, Ordering::SeqCst);
         *self.state.faults() = faults.into_iter().collect();
     }
 
-    /// Like [`Proxy::inject`], but also rejects new connections once the fault has fired.
-    pub fn inject_partition(&self, fault: Fault) {
+    /// Like [`FaultProxy::inject`], but also rejects new connections once the fault has fired.
+    pub fn inject_partition(&self, fault: ProxyFault) {
         // Hold the lock while setting the flag, so that the fault cannot fire without the partition.
         let mut faults = self.state.faults();
         self.state.partition_on_fault.store(true, Ordering::SeqCst);
@@ -173,14 +174,14 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
+impl Drop for FaultProxy {
     fn drop(&mut self) {
         self.cut();
     }
 }
 
-impl ProxyState {
-    fn faults(&self) -> MutexGuard<'_, VecDeque<Fault>> {
+impl FaultProxyState {
+    fn faults(&self) -> MutexGuard<'_, VecDeque<ProxyFault>> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -8,9 +8,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{Fault, ProxyState};
+use super::{FaultProxyState, ProxyFault};
 
-pub(super) async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
+pub(super) async fn accept(listener: TcpListener, state: Arc<FaultProxyState>) {
     let mut connections = JoinSet::new();
     let mut first = 0;
     loop {
@@ -30,7 +30,7 @@ pub(super) async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
 }
 
 /// Relays one connection until it closes, is cut or hits a fault. Returning closes both sockets.
-async fn connect(client: TcpStream, first: usize, state: Arc<ProxyState>, mut cuts: watch::Receiver<u64>) {
+async fn connect(client: TcpStream, first: usize, state: Arc<FaultProxyState>, mut cuts: watch::Receiver<u64>) {
     let Some(service) = dial(&state.upstream, first).await else { return };
     let _ = (client.set_nodelay(true), service.set_nodelay(true));
     let (from_client, to_client) = client.into_split();
@@ -75,18 +75,18 @@ async fn forward_frames(
 }
 
 /// Counts a request, fires the pending fault if it matches, and returns whether to forward the request.
-fn inspect_request(frame: &[u8], state: &ProxyState, dropped_xid: &Mutex<Option<i32>>) -> bool {
+fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Option<i32>>) -> bool {
     let (xid, op) = (int_at(frame, 4), int_at(frame, 8));
     if let Some(op) = op {
         *state.request_counts().entry(op).or_default() += 1;
     }
     let fault = state.faults().front().copied();
     match fault {
-        Some(Fault::BeforeRequest(wanted)) if Some(wanted.code()) == op => {
+        Some(ProxyFault::BeforeRequest(wanted)) if Some(wanted.code()) == op => {
             state.fire_fault();
             false
         }
-        Some(Fault::BeforeReply(wanted)) if Some(wanted.code()) == op => {
+        Some(ProxyFault::BeforeReply(wanted)) if Some(wanted.code()) == op => {
             state.fire_fault();
             *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner) = xid;
             true

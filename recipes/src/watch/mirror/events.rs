@@ -11,7 +11,7 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::watch;
 
 use super::MirrorState;
-use super::snapshot::{CacheEntries, CacheEntry, Node};
+use super::snapshot::{CacheEntries, CacheEntry, CachedNode};
 use crate::common::error::Error;
 
 /// A change to the contents or the connection state of a cache.
@@ -22,43 +22,43 @@ use crate::common::error::Error;
 /// # client.create("/limit", "10", CreateMode::Persistent).await?;
 /// # let limit = menagerie_recipes::Cache::<u32>::at("/limit").on(&client).await?;
 /// # limit.ready().await?;
-/// use menagerie_recipes::cache::Event;
+/// use menagerie_recipes::cache::CacheEvent;
 /// let mut events = limit.events();
-/// assert!(matches!(events.next().await, Some(Ok(Event::Added(node))) if node.value == 10));
-/// assert!(matches!(events.next().await, Some(Ok(Event::Resynced)))); // the initial state is complete
+/// assert!(matches!(events.next().await, Some(Ok(CacheEvent::Added(node))) if node.value == 10));
+/// assert!(matches!(events.next().await, Some(Ok(CacheEvent::Resynced)))); // the initial state is complete
 /// client.set_data("/limit", "20", -1).await?;
-/// assert!(matches!(events.next().await, Some(Ok(Event::Updated { old, new })) if old.value < new.value));
+/// assert!(matches!(events.next().await, Some(Ok(CacheEvent::Updated { old, new })) if old.value < new.value));
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Event<T> {
+pub enum CacheEvent<T> {
     /// A znode was created, or has become readable.
-    Added(Arc<Node<T>>),
+    Added(Arc<CachedNode<T>>),
     /// A znode's data was written.
     Updated {
         /// The znode before the write.
-        old: Arc<Node<T>>,
+        old: Arc<CachedNode<T>>,
         /// The znode after the write.
-        new: Arc<Node<T>>,
+        new: Arc<CachedNode<T>>,
     },
     /// A znode was deleted, or is no longer readable. If it was recreated, an `Added` event follows.
-    Removed(Arc<Node<T>>),
-    /// The connection or the session was lost. The cache receives no updates until [`Event::Resynced`].
+    Removed(Arc<CachedNode<T>>),
+    /// The connection or the session was lost. The cache receives no updates until [`CacheEvent::Resynced`].
     Suspended,
     /// A full read has completed: the initial one, or one after a reconnect or in a new session. Events for all changes
     /// that it found precede this event.
     Resynced,
 }
 
-impl<T> Clone for Event<T> {
+impl<T> Clone for CacheEvent<T> {
     fn clone(&self) -> Self {
         match self {
-            Event::Added(node) => Event::Added(Arc::clone(node)),
-            Event::Updated { old, new } => Event::Updated { old: Arc::clone(old), new: Arc::clone(new) },
-            Event::Removed(node) => Event::Removed(Arc::clone(node)),
-            Event::Suspended => Event::Suspended,
-            Event::Resynced => Event::Resynced,
+            CacheEvent::Added(node) => CacheEvent::Added(Arc::clone(node)),
+            CacheEvent::Updated { old, new } => CacheEvent::Updated { old: Arc::clone(old), new: Arc::clone(new) },
+            CacheEvent::Removed(node) => CacheEvent::Removed(Arc::clone(node)),
+            CacheEvent::Suspended => CacheEvent::Suspended,
+            CacheEvent::Resynced => CacheEvent::Resynced,
         }
     }
 }
@@ -83,58 +83,58 @@ impl<T> Clone for Event<T> {
 /// # client.create("/limits/users", "100", CreateMode::Persistent).await?;
 /// # let limits = menagerie_recipes::Cache::<u32>::at("/limits").on(&client).await?;
 /// # limits.ready().await?;
-/// use menagerie_recipes::cache::Event;
+/// use menagerie_recipes::cache::CacheEvent;
 /// let mut events = limits.events();
 /// let mut paths = Vec::new();
-/// while let Event::Added(node) = events.next().await.ok_or("stream ended")?? {
+/// while let CacheEvent::Added(node) = events.next().await.ok_or("stream ended")?? {
 ///     paths.push(node.path.to_string());
 /// }
 /// assert_eq!(paths, ["/limits", "/limits/users"]);
 /// # Ok(()) });
 /// ```
-pub struct Events<T> {
-    items: BoxStream<'static, Result<Event<T>, Error>>,
+pub struct CacheEventStream<T> {
+    items: BoxStream<'static, Result<CacheEvent<T>, Error>>,
 }
 
 /// The state of one event stream: the last state it has seen, and the events not yet yielded.
-struct EventReader<T> {
+struct CacheEventReader<T> {
     view: watch::Receiver<MirrorState<T>>,
     seen: MirrorState<T>,
-    queue: VecDeque<Result<Event<T>, Error>>,
+    queue: VecDeque<Result<CacheEvent<T>, Error>>,
 }
 
-impl<T: Send + Sync + 'static> Events<T> {
+impl<T: Send + Sync + 'static> CacheEventStream<T> {
     pub(super) fn new(mut view: watch::Receiver<MirrorState<T>>) -> Self {
         // Treat the current state as unseen, so that the stream starts with the existing znodes.
         view.mark_changed();
-        let reader = EventReader { view, seen: MirrorState::default(), queue: VecDeque::new() };
-        Events { items: stream::unfold(reader, EventReader::next).fuse().boxed() }
+        let reader = CacheEventReader { view, seen: MirrorState::default(), queue: VecDeque::new() };
+        CacheEventStream { items: stream::unfold(reader, CacheEventReader::next).fuse().boxed() }
     }
 
     /// Waits for the next event. Returns `None` after a fatal error has been yielded.
     ///
     /// This method is cancel safe: dropping the future loses no event.
-    pub async fn next(&mut self) -> Option<Result<Event<T>, Error>> {
+    pub async fn next(&mut self) -> Option<Result<CacheEvent<T>, Error>> {
         self.items.next().await
     }
 }
 
-impl<T> Stream for Events<T> {
-    type Item = Result<Event<T>, Error>;
+impl<T> Stream for CacheEventStream<T> {
+    type Item = Result<CacheEvent<T>, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.items.poll_next_unpin(context)
     }
 }
 
-impl<T> fmt::Debug for Events<T> {
+impl<T> fmt::Debug for CacheEventStream<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Events").finish_non_exhaustive()
+        f.debug_struct("CacheEventStream").finish_non_exhaustive()
     }
 }
 
-impl<T> EventReader<T> {
-    async fn next(mut self) -> Option<(Result<Event<T>, Error>, Self)> {
+impl<T> CacheEventReader<T> {
+    async fn next(mut self) -> Option<(Result<CacheEvent<T>, Error>, Self)> {
         while self.queue.is_empty() {
             // `changed` fails only after the updater task has ended and its final state has been seen.
             self.view.changed().await.ok()?;
@@ -148,18 +148,18 @@ impl<T> EventReader<T> {
 }
 
 /// Appends the events that lead from `old` to `new`.
-fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDeque<Result<Event<T>, Error>>) {
+fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDeque<Result<CacheEvent<T>, Error>>) {
     // A new reader starts with `is_current == false`, so it skips suspensions from before its creation.
     if old.is_current && new.suspensions > old.suspensions {
-        events.push_back(Ok(Event::Suspended));
+        events.push_back(Ok(CacheEvent::Suspended));
     }
     if !Arc::ptr_eq(&old.snapshot.entries, &new.snapshot.entries) {
         diff_entries(&old.snapshot.entries, &new.snapshot.entries, events);
     }
     if new.syncs > old.syncs {
-        events.push_back(Ok(Event::Resynced));
+        events.push_back(Ok(CacheEvent::Resynced));
         if !new.is_current {
-            events.push_back(Ok(Event::Suspended));
+            events.push_back(Ok(CacheEvent::Suspended));
         }
     }
     if let (None, Some(error)) = (&old.fatal_error, &new.fatal_error) {
@@ -168,7 +168,7 @@ fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDe
 }
 
 /// Appends an event for each znode that differs, walking both maps in path order.
-fn diff_entries<T>(old: &CacheEntries<T>, new: &CacheEntries<T>, events: &mut VecDeque<Result<Event<T>, Error>>) {
+fn diff_entries<T>(old: &CacheEntries<T>, new: &CacheEntries<T>, events: &mut VecDeque<Result<CacheEvent<T>, Error>>) {
     let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
     while let Some(path) = next_path(&mut old, &mut new) {
         let before = old.next_if(|(known, _)| **known == path).map(|(_, entry)| entry);
@@ -188,21 +188,21 @@ fn next_path<'a, T: 'a>(
 fn diff_entry<T>(
     before: Option<&CacheEntry<T>>,
     after: Option<&CacheEntry<T>>,
-    events: &mut VecDeque<Result<Event<T>, Error>>,
+    events: &mut VecDeque<Result<CacheEvent<T>, Error>>,
 ) {
     if before.zip(after).is_some_and(|(before, after)| before.is_same(after)) {
         return;
     }
-    match (before.and_then(CacheEntry::good), after.and_then(CacheEntry::good)) {
+    match (before.and_then(CacheEntry::readable), after.and_then(CacheEntry::readable)) {
         (Some(old), Some(new)) if old.stat.czxid == new.stat.czxid => {
-            events.push_back(Ok(Event::Updated { old: Arc::clone(old), new: Arc::clone(new) }));
+            events.push_back(Ok(CacheEvent::Updated { old: Arc::clone(old), new: Arc::clone(new) }));
         }
         (removed, added) => {
-            events.extend(removed.map(|node| Ok(Event::Removed(Arc::clone(node)))));
-            events.extend(added.map(|node| Ok(Event::Added(Arc::clone(node)))));
+            events.extend(removed.map(|node| Ok(CacheEvent::Removed(Arc::clone(node)))));
+            events.extend(added.map(|node| Ok(CacheEvent::Added(Arc::clone(node)))));
         }
     }
-    if let Some(CacheEntry::Bad(bad)) = after {
+    if let Some(CacheEntry::Unreadable(bad)) = after {
         events.push_back(Err(bad.error.clone()));
     }
 }

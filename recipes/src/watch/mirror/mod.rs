@@ -19,22 +19,22 @@ use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use updater::MirrorUpdater;
 
-pub use events::{Event, Events};
+pub use events::{CacheEvent, CacheEventStream};
 pub(crate) use scope::{MirrorScope, PathFilter};
-pub use snapshot::{Node, Snapshot};
+pub use snapshot::{CacheSnapshot, CachedNode};
 
 /// A function that decodes a znode's data.
 pub(crate) type DecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send + Sync>;
 
-/// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`Events`] streams
-/// exists.
+/// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`CacheEventStream`]
+/// streams exists.
 pub(crate) struct TreeMirror<T> {
     view: watch::Receiver<MirrorState<T>>,
 }
 
 /// The mirrored znodes, and how up to date they are.
 struct MirrorState<T> {
-    snapshot: Snapshot<T>,
+    snapshot: CacheSnapshot<T>,
     /// The number of completed full reads.
     syncs: u64,
     /// The number of times `is_current` has changed to `false`.
@@ -68,7 +68,7 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
         }
     }
 
-    pub(crate) fn snapshot(&self) -> Snapshot<T> {
+    pub(crate) fn snapshot(&self) -> CacheSnapshot<T> {
         self.view.borrow().snapshot.clone()
     }
 
@@ -76,14 +76,20 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
         self.view.borrow().is_current
     }
 
-    pub(crate) fn events(&self) -> Events<T> {
-        Events::new(self.view.clone())
+    pub(crate) fn events(&self) -> CacheEventStream<T> {
+        CacheEventStream::new(self.view.clone())
     }
 }
 
 impl<T> Default for MirrorState<T> {
     fn default() -> Self {
-        MirrorState { snapshot: Snapshot::default(), syncs: 0, suspensions: 0, is_current: false, fatal_error: None }
+        MirrorState {
+            snapshot: CacheSnapshot::default(),
+            syncs: 0,
+            suspensions: 0,
+            is_current: false,
+            fatal_error: None,
+        }
     }
 }
 

@@ -28,7 +28,7 @@ use crate::common::error::Error;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Node<T> {
+pub struct CachedNode<T> {
     /// The path of the znode.
     pub path: Arc<str>,
     /// The decoded data.
@@ -41,7 +41,7 @@ pub struct Node<T> {
 /// An immutable, cheaply cloneable view of the cached znodes.
 ///
 /// The znodes were read at about the same time, but not atomically. Znodes that could not be read or decoded are left
-/// out of [`iter`](Snapshot::iter) and listed by [`bad`](Snapshot::bad).
+/// out of [`iter`](CacheSnapshot::iter) and listed by [`unreadable`](CacheSnapshot::unreadable).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -56,7 +56,7 @@ pub struct Node<T> {
 /// assert_eq!(values, [("/limits/users", 100)]);
 /// # Ok(()) });
 /// ```
-pub struct Snapshot<T> {
+pub struct CacheSnapshot<T> {
     pub(super) entries: Arc<CacheEntries<T>>,
 }
 
@@ -64,34 +64,34 @@ pub(super) type CacheEntries<T> = BTreeMap<Arc<str>, CacheEntry<T>>;
 
 /// The cached state of one znode. An unchanged znode keeps the same [`Arc`] across snapshots.
 pub(super) enum CacheEntry<T> {
-    Good(Arc<Node<T>>),
-    Bad(Arc<Bad>),
+    Readable(Arc<CachedNode<T>>),
+    Unreadable(Arc<UnreadableNode>),
 }
 
 /// A znode that exists but could not be read or decoded.
 #[derive(Debug)]
-pub(super) struct Bad {
+pub(super) struct UnreadableNode {
     pub(super) error: Error,
-    /// `None` if the server denied the read.
+    /// The znode's `Stat`, or `None` if the server denied the read.
     stat: Option<Stat>,
 }
 
-impl<T> Snapshot<T> {
+impl<T> CacheSnapshot<T> {
     /// Returns the znode at `path`, if it is cached and readable.
-    pub fn get(&self, path: &str) -> Option<&Arc<Node<T>>> {
-        self.entries.get(path).and_then(CacheEntry::good)
+    pub fn get(&self, path: &str) -> Option<&Arc<CachedNode<T>>> {
+        self.entries.get(path).and_then(CacheEntry::readable)
     }
 
     /// Iterates over all readable znodes in path order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Node<T>>> {
-        self.entries.values().filter_map(CacheEntry::good)
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<CachedNode<T>>> {
+        self.entries.values().filter_map(CacheEntry::readable)
     }
 
     /// Iterates over the cached, readable children of `parent` in name order.
-    pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Arc<Node<T>>> {
+    pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Arc<CachedNode<T>>> {
         descendants(&self.entries, parent)
             .filter(move |(path, _)| path::parent(path) == parent)
-            .filter_map(|(_, entry)| entry.good())
+            .filter_map(|(_, entry)| entry.readable())
     }
 
     /// Returns the number of readable znodes.
@@ -108,10 +108,10 @@ impl<T> Snapshot<T> {
     ///
     /// The error is [`Error::Payload`] if the codec cannot decode the data, and [`Error::Client`] if the server denies
     /// the read.
-    pub fn bad(&self) -> impl Iterator<Item = (&str, &Error)> {
+    pub fn unreadable(&self) -> impl Iterator<Item = (&str, &Error)> {
         self.entries.iter().filter_map(|(path, entry)| match entry {
-            CacheEntry::Good(_) => None,
-            CacheEntry::Bad(bad) => Some((&**path, &bad.error)),
+            CacheEntry::Readable(_) => None,
+            CacheEntry::Unreadable(unreadable) => Some((&**path, &unreadable.error)),
         })
     }
 }
@@ -120,30 +120,30 @@ impl<T> CacheEntry<T> {
     /// Creates an entry from a successful read and the result of decoding its data.
     pub(super) fn read(path: &Arc<str>, stat: Stat, value: Result<T, CodecError>) -> Self {
         match value {
-            Ok(value) => CacheEntry::Good(Arc::new(Node { path: Arc::clone(path), value, stat })),
+            Ok(value) => CacheEntry::Readable(Arc::new(CachedNode { path: Arc::clone(path), value, stat })),
             Err(source) => {
                 let error = Error::Payload { path: path.to_string(), source };
-                CacheEntry::Bad(Arc::new(Bad { error, stat: Some(stat) }))
+                CacheEntry::Unreadable(Arc::new(UnreadableNode { error, stat: Some(stat) }))
             }
         }
     }
 
     /// Creates an entry for a znode that the server refused to read.
     pub(super) fn refused(error: client::Error) -> Self {
-        CacheEntry::Bad(Arc::new(Bad { error: error.into(), stat: None }))
+        CacheEntry::Unreadable(Arc::new(UnreadableNode { error: error.into(), stat: None }))
     }
 
-    pub(super) fn good(&self) -> Option<&Arc<Node<T>>> {
+    pub(super) fn readable(&self) -> Option<&Arc<CachedNode<T>>> {
         match self {
-            CacheEntry::Good(node) => Some(node),
-            CacheEntry::Bad(_) => None,
+            CacheEntry::Readable(node) => Some(node),
+            CacheEntry::Unreadable(_) => None,
         }
     }
 
     pub(super) fn stat(&self) -> Option<&Stat> {
         match self {
-            CacheEntry::Good(node) => Some(&node.stat),
-            CacheEntry::Bad(bad) => bad.stat.as_ref(),
+            CacheEntry::Readable(node) => Some(&node.stat),
+            CacheEntry::Unreadable(unreadable) => unreadable.stat.as_ref(),
         }
     }
 
@@ -156,8 +156,8 @@ impl<T> CacheEntry<T> {
     /// Returns `true` if both entries come from the same read.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (CacheEntry::Good(one), CacheEntry::Good(other)) => Arc::ptr_eq(one, other),
-            (CacheEntry::Bad(one), CacheEntry::Bad(other)) => Arc::ptr_eq(one, other),
+            (CacheEntry::Readable(one), CacheEntry::Readable(other)) => Arc::ptr_eq(one, other),
+            (CacheEntry::Unreadable(one), CacheEntry::Unreadable(other)) => Arc::ptr_eq(one, other),
             _ => false,
         }
     }
@@ -176,28 +176,28 @@ pub(super) fn descendants<'a, T>(
         .filter(move |(path, _)| &***path != parent)
 }
 
-impl<T> Default for Snapshot<T> {
+impl<T> Default for CacheSnapshot<T> {
     fn default() -> Self {
-        Snapshot { entries: Arc::default() }
+        CacheSnapshot { entries: Arc::default() }
     }
 }
 
-impl<T> Clone for Snapshot<T> {
+impl<T> Clone for CacheSnapshot<T> {
     fn clone(&self) -> Self {
-        Snapshot { entries: Arc::clone(&self.entries) }
+        CacheSnapshot { entries: Arc::clone(&self.entries) }
     }
 }
 
 impl<T> Clone for CacheEntry<T> {
     fn clone(&self) -> Self {
         match self {
-            CacheEntry::Good(node) => CacheEntry::Good(Arc::clone(node)),
-            CacheEntry::Bad(bad) => CacheEntry::Bad(Arc::clone(bad)),
+            CacheEntry::Readable(node) => CacheEntry::Readable(Arc::clone(node)),
+            CacheEntry::Unreadable(unreadable) => CacheEntry::Unreadable(Arc::clone(unreadable)),
         }
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Snapshot<T> {
+impl<T: fmt::Debug> fmt::Debug for CacheSnapshot<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter().map(|node| (&node.path, &node.value))).finish()
     }

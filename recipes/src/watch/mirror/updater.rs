@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tracing::{debug, debug_span};
 
 use super::scope::MirrorScope;
-use super::snapshot::{CacheEntries, CacheEntry, Snapshot, descendants};
+use super::snapshot::{CacheEntries, CacheEntry, CacheSnapshot, descendants};
 use super::{DecodeFn, MirrorState};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
@@ -155,7 +155,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     async fn read_all(&self, client: &Client, watch: &mut PersistentWatch) -> Result<PendingChanges, client::Error> {
         let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
-        let listed = Snapshot::default();
+        let listed = CacheSnapshot::default();
         let mut pending = PendingChanges::default();
         let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], &listed, &known));
         let found = loop {
@@ -179,7 +179,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         let entries: CacheEntries<T> = found.into_iter().filter_map(|(path, entry)| Some((path, entry?))).collect();
         span.record("znodes", entries.len());
         self.view.send_modify(|view| {
-            view.snapshot = Snapshot { entries: Arc::new(entries) };
+            view.snapshot = CacheSnapshot { entries: Arc::new(entries) };
             view.syncs += 1;
             view.is_current = client.state().is_connected();
         });
@@ -196,7 +196,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         Ok(())
     }
 
-    fn known(&self) -> Snapshot<T> {
+    fn known(&self) -> CacheSnapshot<T> {
         self.view.borrow().snapshot.clone()
     }
 
@@ -206,8 +206,8 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         &self,
         client: &Client,
         mut paths: Vec<Arc<str>>,
-        listed: &Snapshot<T>,
-        known: &Snapshot<T>,
+        listed: &CacheSnapshot<T>,
+        known: &CacheSnapshot<T>,
     ) -> Result<ReadResults<T>, client::Error> {
         let mut found = Vec::new();
         while !paths.is_empty() {
@@ -257,7 +257,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         Ok(children)
     }
 
-    fn entry(&self, path: &Arc<str>, data: &Bytes, stat: Stat, known: &Snapshot<T>) -> CacheEntry<T> {
+    fn entry(&self, path: &Arc<str>, data: &Bytes, stat: Stat, known: &CacheSnapshot<T>) -> CacheEntry<T> {
         match known.entries.get(path) {
             Some(entry) if entry.matches_stat(&stat) => entry.clone(),
             _ => CacheEntry::read(path, stat, (self.decode)(data)),
@@ -286,15 +286,15 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
 }
 
 /// Applies read results to `snapshot`. Returns `true` if the snapshot changed.
-fn apply<T>(snapshot: &mut Snapshot<T>, found: ReadResults<T>) -> bool {
+fn apply<T>(snapshot: &mut CacheSnapshot<T>, found: ReadResults<T>) -> bool {
     let mut changed = false;
     for (path, entry) in found {
-        let is_known = snapshot.entries.get(&path);
+        let existing = snapshot.entries.get(&path);
         match entry {
-            Some(entry) if is_known.is_none_or(|known| !known.is_same(&entry)) => {
+            Some(entry) if existing.is_none_or(|known| !known.is_same(&entry)) => {
                 Arc::make_mut(&mut snapshot.entries).insert(path, entry);
             }
-            None if is_known.is_some() => {
+            None if existing.is_some() => {
                 let gone: Vec<_> = descendants(&snapshot.entries, &path).map(|(path, _)| Arc::clone(path)).collect();
                 let entries = Arc::make_mut(&mut snapshot.entries);
                 for path in gone.iter().chain([&path]) {

@@ -1,8 +1,8 @@
 //! Definitions of the administrative commands: quotas and ensemble membership.
 
 use super::super::args::{FlagSpec, ParsedArgs};
-use super::super::command::{Command, Reconfig};
-use super::super::quota::{QuotaLimit, QuotaLimits};
+use super::super::command::{ReconfigArgs, ShellCommand};
+use super::super::quota::{QuotaLimitKind, QuotaLimits};
 use super::{CommandSpec, JSON};
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "path",
         summary: "print a subtree's quota and usage",
         notes: "  -1 means no limit.",
-        parse: |args| Ok(Command::ListQuota { path: args.path(false)? }),
+        parse: |args| Ok(ShellCommand::ListQuota { path: args.path(false)? }),
     },
     CommandSpec {
         name: "setquota",
@@ -38,7 +38,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             if limits.is_empty() {
                 return Err("at least one of -n, -b, -N and -B is needed".to_owned());
             }
-            Ok(Command::SetQuota { path: args.path(false)?, limits })
+            Ok(ShellCommand::SetQuota { path: args.path(false)?, limits })
         },
     },
     CommandSpec {
@@ -53,8 +53,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         summary: "remove a subtree's quota, or only the given limits",
         notes: "",
         parse: |args| {
-            let only = QuotaLimit::ALL.into_iter().filter(|limit| args.has(limit.flag())).collect();
-            Ok(Command::DelQuota { path: args.path(false)?, only })
+            let only = QuotaLimitKind::ALL.into_iter().filter(|limit| args.has(limit.flag())).collect();
+            Ok(ShellCommand::DelQuota { path: args.path(false)?, only })
         },
     },
     CommandSpec {
@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "print the ensemble's members",
         notes: "",
-        parse: |args| Ok(Command::Config { client: args.has("c"), watch: args.has("w"), stat: args.has("s") }),
+        parse: |args| Ok(ShellCommand::Config { client: args.has("c"), watch: args.has("w"), stat: args.has("s") }),
     },
     CommandSpec {
         name: "reconfig",
@@ -91,14 +91,16 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         ],
         args: "",
         summary: "change the ensemble's members",
-        notes: "  -file and -members replace the whole membership. -add and -remove, alone or together, change it incrementally.\n  The servers need reconfigEnabled, and you need write permission on /zookeeper/config.",
-        parse: |args| reconfig(args).map(Command::Reconfig),
+        notes: "  -file and -members replace the whole membership. -add and -remove, alone or together, change it \
+                incrementally.\n  The servers need reconfigEnabled, and you need write permission on \
+                /zookeeper/config.",
+        parse: |args| reconfig(args).map(ShellCommand::Reconfig),
     },
 ];
 
 fn limits(args: &ParsedArgs) -> Result<QuotaLimits, String> {
     let mut limits = QuotaLimits::default();
-    for limit in QuotaLimit::ALL {
+    for limit in QuotaLimitKind::ALL {
         let flag = limit.flag();
         let Some(value) = args.value::<i64>(flag, "a number")? else { continue };
         if value < limit.min_value() {
@@ -109,7 +111,7 @@ fn limits(args: &ParsedArgs) -> Result<QuotaLimits, String> {
     Ok(limits)
 }
 
-fn reconfig(args: &ParsedArgs) -> Result<Reconfig, String> {
+fn reconfig(args: &ParsedArgs) -> Result<ReconfigArgs, String> {
     let text = |name| args.text(name).map(str::to_ascii_lowercase);
     let (members, joining, leaving) = (text("members"), text("add"), text("remove"));
     let file = args.text("file").map(str::to_owned);
@@ -131,5 +133,5 @@ fn reconfig(args: &ParsedArgs) -> Result<Reconfig, String> {
         Some(text) => i64::from_str_radix(text, 16)
             .map_err(|_| format!("-v {text}: a hexadecimal version is expected, as printed by `config`"))?,
     };
-    Ok(Reconfig { file, members, joining, leaving, version, stat: args.has("s") })
+    Ok(ReconfigArgs { file, members, joining, leaving, version, stat: args.has("s") })
 }

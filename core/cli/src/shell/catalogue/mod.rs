@@ -1,6 +1,6 @@
 //! The table of shell commands, which drives parsing, tab completion and `help`.
 //!
-//! Each entry turns parsed arguments into a [`Command`], without any I/O.
+//! Each entry turns parsed arguments into a [`ShellCommand`], without any I/O.
 
 mod admin;
 mod session;
@@ -9,7 +9,7 @@ mod watches;
 mod znodes;
 
 use super::args::{FlagSpec, ParsedArgs};
-use super::command::Command;
+use super::command::ShellCommand;
 
 /// The syntax, help text and parser of one command.
 pub(super) struct CommandSpec {
@@ -21,7 +21,7 @@ pub(super) struct CommandSpec {
     pub(super) summary: &'static str,
     /// Extra lines that `help <command>` prints below the flags.
     pub(super) notes: &'static str,
-    pub(super) parse: fn(&mut ParsedArgs) -> Result<Command, String>,
+    pub(super) parse: fn(&mut ParsedArgs) -> Result<ShellCommand, String>,
 }
 
 impl CommandSpec {

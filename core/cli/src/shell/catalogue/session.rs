@@ -1,6 +1,6 @@
 //! Definitions of the commands that control the session and the shell itself.
 
-use super::super::command::Command;
+use super::super::command::ShellCommand;
 use super::{CommandSpec, JSON};
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  This command is not saved in the history file.",
         parse: |args| {
             let scheme = args.require("the scheme")?;
-            Ok(Command::AddAuth { scheme, auth: args.next().unwrap_or_default().into() })
+            Ok(ShellCommand::AddAuth { scheme, auth: args.next().unwrap_or_default().into() })
         },
     },
     CommandSpec {
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "print this session's identities",
         notes: "",
-        parse: |_| Ok(Command::WhoAmI),
+        parse: |_| Ok(ShellCommand::WhoAmI),
     },
     CommandSpec {
         name: "connect",
@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "[hosts]",
         summary: "open a new session, optionally with other servers",
         notes: "  Closes the current session, which removes its ephemeral znodes and watches.",
-        parse: |args| Ok(Command::Connect { hosts: args.next() }),
+        parse: |args| Ok(ShellCommand::Connect { hosts: args.next() }),
     },
     CommandSpec {
         name: "close",
@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "close the session",
         notes: "  The session's ephemeral znodes are deleted immediately.",
-        parse: |_| Ok(Command::Close),
+        parse: |_| Ok(ShellCommand::Close),
     },
     CommandSpec {
         name: "version",
@@ -45,7 +45,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "print the version of this shell",
         notes: "",
-        parse: |_| Ok(Command::Version),
+        parse: |_| Ok(ShellCommand::Version),
     },
     CommandSpec {
         name: "history",
@@ -53,7 +53,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "list the commands of this session",
         notes: "",
-        parse: |_| Ok(Command::History),
+        parse: |_| Ok(ShellCommand::History),
     },
     CommandSpec {
         name: "redo",
@@ -64,7 +64,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         parse: |args| {
             let number = args.require("the command number (see `history`)")?;
             let number = number.parse().map_err(|_| format!("`{number}` is not a number; see `history`"))?;
-            Ok(Command::Redo { number })
+            Ok(ShellCommand::Redo { number })
         },
     },
     CommandSpec {
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "[command]",
         summary: "show help for a command, or list all commands",
         notes: "",
-        parse: |args| Ok(Command::Help { topic: args.next() }),
+        parse: |args| Ok(ShellCommand::Help { topic: args.next() }),
     },
     CommandSpec {
         name: "quit",
@@ -81,6 +81,6 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "",
         summary: "close the session and exit",
         notes: "",
-        parse: |_| Ok(Command::Quit),
+        parse: |_| Ok(ShellCommand::Quit),
     },
 ];

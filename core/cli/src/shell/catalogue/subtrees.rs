@@ -1,7 +1,7 @@
 //! Definitions of the commands that operate on a whole subtree.
 
 use super::super::args::{FlagSpec, ParsedArgs};
-use super::super::command::{Command, Diff, Export, Import};
+use super::super::command::{DiffArgs, ExportArgs, ImportArgs, ShellCommand};
 use super::super::find::FindFilter;
 use super::{CommandSpec, JSON};
 
@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| {
             let depth = args.value::<usize>("d", "a number")?;
-            Ok(Command::Tree { path: args.path_or_root()?, depth, stat: args.has("s") })
+            Ok(ShellCommand::Tree { path: args.path_or_root()?, depth, stat: args.has("s") })
         },
     },
     CommandSpec {
@@ -43,7 +43,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  All conditions must hold. -contains skips /zookeeper unless the search starts there.",
         parse: |args| {
             let filter = FindFilter::from_args(args)?;
-            Ok(Command::Find { path: args.path_or_root()?, filter, stat: args.has("s") })
+            Ok(ShellCommand::Find { path: args.path_or_root()?, filter, stat: args.has("s") })
         },
     },
     CommandSpec {
@@ -51,7 +51,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         flags: &[FlagSpec::with_value("to", "hosts", "read the second subtree from this ensemble"), JSON],
         args: "path [path]",
         summary: "compare the data, ACLs and znode kinds of two subtrees",
-        notes: "  - means only in the first subtree, + only in the second, ~ in both but different.\n  With -to, the second path defaults to the first. /zookeeper is skipped unless you name a path in it.\n  Credentials from addauth do not apply to the ensemble given by -to.\n  The exit code is 0 if the subtrees are equal and 1 otherwise.",
+        notes: "  - means only in the first subtree, + only in the second, ~ in both but different.\n  \
+                With -to, the second path defaults to the first. /zookeeper is skipped unless you name a path in \
+                it.\n  Credentials from addauth do not apply to the ensemble given by -to.\n  \
+                The exit code is 0 if the subtrees are equal and 1 otherwise.",
         parse: |args| {
             let left = args.path(false)?;
             let to = args.text("to").map(str::to_owned);
@@ -60,7 +63,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 (None, None) => {
                     Err("a second path is missing; give one, or name a second ensemble with -to".to_owned())
                 }
-                (_, right) => Ok(Command::Diff(Diff { right: right.unwrap_or_else(|| left.clone()), left, to })),
+                (_, right) => {
+                    Ok(ShellCommand::Diff(DiffArgs { right: right.unwrap_or_else(|| left.clone()), left, to }))
+                }
             }
         },
     },
@@ -69,18 +74,23 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         flags: &[JSON],
         args: "path",
         summary: "show the recipe at a znode, with its holders and waiters",
-        notes: "  Recognises these recipes by their znode layout: lock, read-write lock, semaphore, election, queue, service registry,\n  double barrier, group, counter and master-worker cluster, as written by Curator, Kazoo or ZooKeeper's own recipes.\n  Addresses appear only for clients of this session's server, and only if its 4lw.commands.whitelist includes cons.",
-        parse: |args| Ok(Command::Recipes { path: args.path(false)? }),
+        notes: "  Recognises these recipes by their znode layout: lock, read-write lock, semaphore, election, queue, \
+                service registry,\n  double barrier, group, counter and master-worker cluster, as written by \
+                Curator, Kazoo or ZooKeeper's own recipes.\n  \
+                Addresses appear only for clients of this session's server, and only if its 4lw.commands.whitelist \
+                includes cons.",
+        parse: |args| Ok(ShellCommand::Recipes { path: args.path(false)? }),
     },
     CommandSpec {
         name: "export",
         flags: &[FlagSpec::switch("f", "overwrite the file if it exists"), JSON],
         args: "path [file]",
         summary: "write a subtree as JSON Lines",
-        notes: "  Without a file, prints to standard output. /zookeeper is skipped unless you name a path in it.\n  Clients cannot recognise container and TTL znodes, so these are exported as persistent.",
+        notes: "  Without a file, prints to standard output. /zookeeper is skipped unless you name a path in it.\n  \
+                Clients cannot recognise container and TTL znodes, so these are exported as persistent.",
         parse: |args| {
             let path = args.path(false)?;
-            Ok(Command::Export(Export { path, file: args.next(), replace: args.has("f") }))
+            Ok(ShellCommand::Export(ExportArgs { path, file: args.next(), replace: args.has("f") }))
         },
     },
     CommandSpec {
@@ -95,15 +105,16 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         ],
         args: "file [path]",
         summary: "create the znodes of an export, at the original path or another one",
-        notes: "  The whole file is checked before anything is changed, so it cannot be a pipe.\n  Znodes that already match are skipped, so you can resume an interrupted import by running it again.",
-        parse: |args| import(args).map(Command::Import),
+        notes: "  The whole file is checked before anything is changed, so it cannot be a pipe.\n  \
+                Znodes that already match are skipped, so you can resume an interrupted import by running it again.",
+        parse: |args| import(args).map(ShellCommand::Import),
     },
 ];
 
-fn import(args: &mut ParsedArgs) -> Result<Import, String> {
+fn import(args: &mut ParsedArgs) -> Result<ImportArgs, String> {
     let file = args.require("the export file")?;
     let to = if args.is_empty() { None } else { Some(args.path(false)?) };
-    Ok(Import {
+    Ok(ImportArgs {
         file,
         to,
         dry_run: args.has("n"),

@@ -3,7 +3,7 @@
 use menagerie_core::client::AddWatchMode;
 
 use super::super::args::FlagSpec;
-use super::super::command::{Command, WatchKinds};
+use super::super::command::{ShellCommand, WatchKindFilter};
 use super::CommandSpec;
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 Some("PERSISTENT") => AddWatchMode::Persistent,
                 Some(other) => return Err(format!("-m {other}: PERSISTENT or PERSISTENT_RECURSIVE is expected")),
             };
-            Ok(Command::AddWatch { path: args.path(false)?, mode })
+            Ok(ShellCommand::AddWatch { path: args.path(false)?, mode })
         },
     },
     CommandSpec {
@@ -39,11 +39,11 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| {
             let kinds = match (args.has("c"), args.has("d")) {
-                (true, false) => WatchKinds::Children,
-                (false, true) => WatchKinds::Data,
-                _ => WatchKinds::All,
+                (true, false) => WatchKindFilter::Children,
+                (false, true) => WatchKindFilter::Data,
+                _ => WatchKindFilter::All,
             };
-            Ok(Command::RemoveWatches { path: args.path(false)?, kinds })
+            Ok(ShellCommand::RemoveWatches { path: args.path(false)?, kinds })
         },
     },
     CommandSpec {
@@ -59,7 +59,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 Some("off") => Some(false),
                 Some(other) => return Err(format!("on or off is expected, not `{other}`")),
             };
-            Ok(Command::PrintWatches { on })
+            Ok(ShellCommand::PrintWatches { on })
         },
     },
 ];

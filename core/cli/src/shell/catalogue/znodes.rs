@@ -1,4 +1,4 @@
-//! Definitions of the commands that read or write a single znode.
+//! Definitions of the basic znode commands, such as `ls`, `get`, `create`, `deleteall` and `setAcl`.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use menagerie_core::inspect::acl;
 use menagerie_core::wire::CreateMode;
 
 use super::super::args::{FlagSpec, ParsedArgs};
-use super::super::command::{Command, DataFormat};
+use super::super::command::{DataFormat, ShellCommand};
 use super::{BASE64, CommandSpec, IF_ACL_VERSION, IF_VERSION, JSON, STAT};
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -25,7 +25,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         parse: |args| {
             let path = args.path(false)?;
             let watch = args.has("w") || take_legacy_watch_arg(args, "ls path [watch]", "ls [-w] path");
-            Ok(Command::Ls { path, stat: args.has("s"), watch, recursive: args.has("R") })
+            Ok(ShellCommand::Ls { path, stat: args.has("s"), watch, recursive: args.has("R") })
         },
     },
     CommandSpec {
@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             };
             let path = args.path(false)?;
             let watch = args.has("w") || take_legacy_watch_arg(args, "get path [watch]", "get [-s] [-w] path");
-            Ok(Command::Get { path, stat: args.has("s"), watch, data_format })
+            Ok(ShellCommand::Get { path, stat: args.has("s"), watch, data_format })
         },
     },
     CommandSpec {
@@ -61,7 +61,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         parse: |args| {
             let path = args.path(false)?;
             let data = data(&args.require("the data")?, args.has("b"))?;
-            Ok(Command::Set { path, data, stat: args.has("s"), version: version(args)? })
+            Ok(ShellCommand::Set { path, data, stat: args.has("s"), version: version(args)? })
         },
     },
     CommandSpec {
@@ -96,7 +96,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 warn_deprecated(args, "delete path [version]", "delete [-v version] path");
                 version = word.parse::<i32>().map_or(version, Version::from);
             }
-            Ok(Command::Delete { path, version })
+            Ok(ShellCommand::Delete { path, version })
         },
     },
     CommandSpec {
@@ -104,10 +104,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         flags: &[FlagSpec::with_value("b", "batch", "number of znodes deleted per transaction (default 1000)")],
         args: "path",
         summary: "delete a znode and everything below it",
-        notes: "  Children are deleted before their parents. Each transaction is atomic, and the command stops at the first one that fails.\n  A subtree that fits in one transaction is deleted completely or not at all.",
+        notes: "  Children are deleted before their parents. Each transaction is atomic, and the command stops at \
+                the first one that fails.\n  A subtree that fits in one transaction is deleted completely or not at \
+                all.",
         parse: |args| {
             let batch = args.value::<usize>("b", "a number of at least 1")?.unwrap_or(1000).max(1);
-            Ok(Command::DeleteAll { path: args.path(false)?, batch })
+            Ok(ShellCommand::DeleteAll { path: args.path(false)?, batch })
         },
     },
     CommandSpec {
@@ -119,7 +121,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         parse: |args| {
             let path = args.path(false)?;
             let watch = args.has("w") || take_legacy_watch_arg(args, "stat path [watch]", "stat [-w] path");
-            Ok(Command::Stat { path, watch })
+            Ok(ShellCommand::Stat { path, watch })
         },
     },
     CommandSpec {
@@ -127,8 +129,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         flags: &[],
         args: "path",
         summary: "wait until this server has caught up with the leader",
-        notes: "  A read may miss another client's recent writes. A read after sync sees the writes committed before it.",
-        parse: |args| Ok(Command::Sync { path: args.path(false)? }),
+        notes: "  A read may miss another client's recent writes. A read after sync sees the writes committed before \
+                it.",
+        parse: |args| Ok(ShellCommand::Sync { path: args.path(false)? }),
     },
     CommandSpec {
         name: "getAcl",
@@ -136,7 +139,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "path",
         summary: "print the ACL of a znode",
         notes: "",
-        parse: |args| Ok(Command::GetAcl { path: args.path(false)?, stat: args.has("s") }),
+        parse: |args| Ok(ShellCommand::GetAcl { path: args.path(false)?, stat: args.has("s") }),
     },
     CommandSpec {
         name: "setAcl",
@@ -148,12 +151,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         ],
         args: "path acl",
         summary: "set the ACL of a znode",
-        notes: "  acl is a list such as world:anyone:r,digest:bob:<hash>:cdrwa; the letters are\n  c create, d delete (children), r read, w write, a admin (set the ACL)",
+        notes: "  acl is a list such as world:anyone:r,digest:bob:<hash>:cdrwa; the letters are\n  \
+                c create, d delete (children), r read, w write, a admin (set the ACL)",
         parse: |args| {
             let path = args.path(false)?;
             let acl = acl::parse(&args.require("the ACL")?)?;
             let (stat, recursive) = (args.has("s"), args.has("R"));
-            Ok(Command::SetAcl { path, acl, stat, version: version(args)?, recursive })
+            Ok(ShellCommand::SetAcl { path, acl, stat, version: version(args)?, recursive })
         },
     },
     CommandSpec {
@@ -162,7 +166,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "[path]",
         summary: "list the ephemeral znodes of this session",
         notes: "  With a path, lists only the znodes whose paths start with it.",
-        parse: |args| Ok(Command::GetEphemerals { prefix: args.next().unwrap_or_else(|| "/".to_owned()) }),
+        parse: |args| Ok(ShellCommand::GetEphemerals { prefix: args.next().unwrap_or_else(|| "/".to_owned()) }),
     },
     CommandSpec {
         name: "getAllChildrenNumber",
@@ -170,11 +174,11 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "path",
         summary: "count the descendants of a znode",
         notes: "",
-        parse: |args| Ok(Command::GetAllChildrenNumber { path: args.path(false)? }),
+        parse: |args| Ok(ShellCommand::GetAllChildrenNumber { path: args.path(false)? }),
     },
 ];
 
-fn create(args: &mut ParsedArgs) -> Result<Command, String> {
+fn create(args: &mut ParsedArgs) -> Result<ShellCommand, String> {
     let ttl = args.value::<u64>("t", "a number of milliseconds")?;
     let (sequential, ephemeral, container) = (args.has("s"), args.has("e"), args.has("c"));
     let mode = match (sequential, ephemeral, container, ttl) {
@@ -193,7 +197,7 @@ fn create(args: &mut ParsedArgs) -> Result<Command, String> {
     let path = args.path(sequential)?;
     let data = args.next().map(|text| data(&text, args.has("b"))).transpose()?.unwrap_or_default();
     let acl = args.next().map(|text| acl::parse(&text)).transpose()?;
-    Ok(Command::Create { path, data, mode, ttl: ttl.map(Duration::from_millis), acl })
+    Ok(ShellCommand::Create { path, data, mode, ttl: ttl.map(Duration::from_millis), acl })
 }
 
 fn version(args: &ParsedArgs) -> Result<Version, String> {

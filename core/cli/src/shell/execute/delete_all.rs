@@ -3,9 +3,9 @@
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::path;
 
-use super::super::command::Command;
-use super::super::failure::ShellError;
-use super::{CommandError, CommandRunner};
+use super::super::command::ShellCommand;
+use super::{CommandRunner, ExecuteError};
+use crate::shell::error::ShellError;
 
 /// Maximum request size of one batch, in bytes. Well below the default `jute.maxbuffer`.
 const MAX_BATCH_BYTES: usize = 512 << 10;
@@ -14,11 +14,16 @@ const DELETE_OVERHEAD_BYTES: usize = 17;
 
 impl CommandRunner<'_> {
     /// Deletes the subtree bottom-up. Each batch is atomic, and the first failed batch stops the command.
-    pub(super) async fn delete_all(&self, command: &Command, root: &str, batch: usize) -> Result<(), CommandError> {
+    pub(super) async fn delete_all(
+        &self,
+        command: &ShellCommand,
+        root: &str,
+        batch: usize,
+    ) -> Result<(), ExecuteError> {
         // The root of a chroot is rejected too, as it is by `delete`.
         if [root, &self.client.complete_path(root)].iter().any(|path| path::UNDELETABLE.contains(path)) {
             let message = format!("{root} cannot be deleted; nothing below it was deleted either");
-            return Err(CommandError::Refused(format!(
+            return Err(ExecuteError::Refused(format!(
                 "{message}\n  hint: `ls {root}` lists its children; delete them individually"
             )));
         }
@@ -35,7 +40,7 @@ impl CommandRunner<'_> {
             match delete(self.client, paths).await {
                 Ok(count) => deleted += count,
                 Err((path, error)) => {
-                    return Err(CommandError::Other(ShellError::from_batch(
+                    return Err(ExecuteError::Other(ShellError::from_batch(
                         command,
                         error,
                         path.as_deref().unwrap_or(root),

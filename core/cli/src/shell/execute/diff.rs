@@ -4,15 +4,15 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Acl;
 use serde_json::json;
 
-use super::super::command::Diff;
+use super::super::command::DiffArgs;
 use super::super::connect::connect_to;
-use super::super::contents::{ContentWalk, WalkItem, Znode};
-use super::super::failure::ShellError;
-use super::{CommandError, CommandRunner};
-use crate::shell::output::{Output, OutputFormat};
+use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
+use super::{CommandRunner, ExecuteError};
+use crate::shell::error::ShellError;
+use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn diff(&self, diff: &Diff, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts).await?),
@@ -25,12 +25,12 @@ impl CommandRunner<'_> {
         }
         match found? {
             0 => Ok(()),
-            1 => Err(CommandError::Other(ShellError::refused("1 znode differs"))),
-            many => Err(CommandError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
+            1 => Err(ExecuteError::Other(ShellError::refused("1 znode differs"))),
+            many => Err(ExecuteError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
         }
     }
 
-    async fn compare(&self, diff: &Diff, right: &Client, out: Output<'_>) -> Result<u64, CommandError> {
+    async fn compare(&self, diff: &DiffArgs, right: &Client, out: OutputWriter<'_>) -> Result<u64, ExecuteError> {
         let mut left = DiffCursor::new(self.client, &diff.left);
         let mut right = DiffCursor::new(right, &diff.right);
         let mut found = 0;
@@ -54,8 +54,8 @@ impl CommandRunner<'_> {
         }
     }
 
-    fn print_difference(&self, difference: &Difference, out: Output<'_>) -> Result<(), CommandError> {
-        let Difference { sign, path, details } = difference;
+    fn print_difference(&self, difference: &ZnodeDifference, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+        let ZnodeDifference { sign, path, details } = difference;
         if self.format.json {
             let sides = match sign {
                 '-' => "first",
@@ -69,7 +69,7 @@ impl CommandRunner<'_> {
     }
 }
 
-struct Difference {
+struct ZnodeDifference {
     sign: char,
     path: String,
     details: Vec<String>,
@@ -85,7 +85,7 @@ struct DiffCursor {
 /// A znode's path relative to the subtree root, and its contents (`None` if the session may not read it).
 struct DiffNode {
     path: String,
-    znode: Option<Znode>,
+    znode: Option<ZnodeContents>,
 }
 
 impl DiffCursor {
@@ -94,7 +94,7 @@ impl DiffCursor {
     }
 
     /// Returns the relative path of the next znode without consuming it.
-    async fn peek(&mut self) -> Result<Option<&str>, CommandError> {
+    async fn peek(&mut self) -> Result<Option<&str>, ExecuteError> {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 WalkItem::Znode(znode) => DiffNode { path: relative_to(&self.root, &znode.path), znode: Some(znode) },
@@ -120,8 +120,8 @@ fn components(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|part| !part.is_empty())
 }
 
-fn difference(left: Option<&DiffNode>, right: Option<&DiffNode>) -> Option<Difference> {
-    let of = |sign, found: &DiffNode, details| Some(Difference { sign, path: found.path.clone(), details });
+fn difference(left: Option<&DiffNode>, right: Option<&DiffNode>) -> Option<ZnodeDifference> {
+    let of = |sign, found: &DiffNode, details| Some(ZnodeDifference { sign, path: found.path.clone(), details });
     match (left, right) {
         (None, None) => None,
         (Some(found), None) => of('-', found, Vec::new()),
@@ -136,7 +136,7 @@ fn difference(left: Option<&DiffNode>, right: Option<&DiffNode>) -> Option<Diffe
     }
 }
 
-fn changes(left: &Znode, right: &Znode) -> Vec<String> {
+fn changes(left: &ZnodeContents, right: &ZnodeContents) -> Vec<String> {
     let mut details = Vec::new();
     if left.data != right.data {
         details.push(format!("data: {} and {} bytes", left.data.len(), right.data.len()));
@@ -167,7 +167,7 @@ mod tests {
 
     fn found(path: &str, data: &'static str, owner: i64) -> DiffNode {
         let stat = Stat { ephemeral_owner: owner, ..Stat::default() };
-        let znode = Znode { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
+        let znode = ZnodeContents { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
         DiffNode { path: path.to_owned(), znode: Some(znode) }
     }
 

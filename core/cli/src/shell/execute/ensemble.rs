@@ -1,15 +1,15 @@
 //! The `config` and `reconfig` commands, which read and change the ensemble's membership.
 
 use menagerie_core::wire::Stat;
-use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::wire::ensemble::EnsembleConfig;
 use serde_json::json;
 
-use super::super::command::Reconfig;
-use super::super::failure::ShellError;
+use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
 use super::super::watches::WatchTarget;
-use super::{CommandError, CommandRunner};
-use crate::shell::output::{Output, OutputFormat};
+use super::{CommandRunner, ExecuteError};
+use crate::shell::error::ShellError;
+use crate::shell::output::{OutputFormat, OutputWriter};
 
 /// Path of the configuration znode. It is read without the session's chroot.
 const CONFIG_PATH: &str = "/zookeeper/config";
@@ -22,8 +22,8 @@ impl CommandRunner<'_> {
         client: bool,
         watch: bool,
         stat: bool,
-        out: Output<'_>,
-    ) -> Result<(), CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<(), ExecuteError> {
         let tree = self.client.whole_tree();
         let (data, node) = if watch {
             let (data, node, watch) = tree.get_data_and_watch(CONFIG_PATH).await?;
@@ -44,7 +44,7 @@ impl CommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(&mut self, args: &Reconfig, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn reconfig(&mut self, args: &ReconfigArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),
@@ -60,7 +60,7 @@ impl CommandRunner<'_> {
     }
 }
 
-fn config_json(text: &str, stat: bool, node: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
@@ -72,20 +72,20 @@ fn config_json(text: &str, stat: bool, node: &Stat, out: Output<'_>) -> Result<(
     Ok(OutputFormat::json(out, &config)?)
 }
 
-fn parse(text: &str) -> Result<Ensemble, CommandError> {
+fn parse(text: &str) -> Result<EnsembleConfig, ExecuteError> {
     text.parse()
-        .map_err(|error| CommandError::Refused(format!("cannot parse the ensemble's configuration: expected {error}")))
+        .map_err(|error| ExecuteError::Refused(format!("cannot parse the ensemble's configuration: expected {error}")))
 }
 
 /// Formats the configuration version and the client connect string as `config -c` does in `zkCli.sh`. Both are empty
 /// for a standalone server.
-fn client_config_line(text: &str) -> Result<String, CommandError> {
+fn client_config_line(text: &str) -> Result<String, ExecuteError> {
     let ensemble = parse(text)?;
     let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
     Ok(format!("{version} {}", client_hosts(&ensemble).join(",")))
 }
 
-fn client_hosts(ensemble: &Ensemble) -> Vec<String> {
+fn client_hosts(ensemble: &EnsembleConfig) -> Vec<String> {
     ensemble.members.values().filter_map(|member| member.client.as_ref()).map(ToString::to_string).collect()
 }
 
@@ -115,7 +115,8 @@ fn is_membership(line: &str) -> bool {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "server.1=127.0.0.1:2001:3001:participant;127.0.0.1:2181\nserver.2=h2:2001:3001:observer;2182\nserver.3=h3:1:2\nversion=100000000";
+    const TEXT: &str = "server.1=127.0.0.1:2001:3001:participant;127.0.0.1:2181\n\
+        server.2=h2:2001:3001:observer;2182\nserver.3=h3:1:2\nversion=100000000";
 
     #[test]
     fn client_config_line_has_version_and_client_addresses() {

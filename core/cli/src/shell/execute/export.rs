@@ -4,13 +4,13 @@ use std::io::{BufWriter, Write};
 
 use serde_json::json;
 
-use super::super::command::Export;
-use super::super::contents::{ContentWalk, WalkItem, Znode};
-use super::super::failure::ShellError;
+use super::super::command::ExportArgs;
+use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
 use super::super::progress::{amount, show_totals};
-use super::super::record::{EndMarker, ExportHeader, ZnodeRecord};
-use super::{CommandError, CommandRunner};
-use crate::shell::output::{Output, OutputFormat};
+use super::super::record::{ExportEndMarker, ExportHeader, ZnodeRecord};
+use super::{CommandRunner, ExecuteError};
+use crate::shell::error::ShellError;
+use crate::shell::output::{OutputFormat, OutputWriter};
 
 /// Counters for the summary of an export.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ struct ExportTotals {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn export(&self, export: &Export, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let mut contents = ContentWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
         let first = contents.next().await?;
@@ -46,19 +46,20 @@ impl CommandRunner<'_> {
         };
         if totals.hidden > 0 {
             note!(
-                "warning: the server masked the digests in {} ACL(s); run `addauth` with admin credentials and export again",
+                "warning: the server masked the digests in {} ACL(s); run `addauth` with admin credentials and \
+                 export again",
                 totals.hidden
             );
         }
         match totals.denied {
             0 => Ok(()),
             denied => {
-                Err(CommandError::Refused(format!("{denied} znode(s) are missing from the export: permission denied")))
+                Err(ExecuteError::Refused(format!("{denied} znode(s) are missing from the export: permission denied")))
             }
         }
     }
 
-    fn print_exported(&self, file: &str, totals: &ExportTotals, out: Output<'_>) -> Result<(), CommandError> {
+    fn print_exported(&self, file: &str, totals: &ExportTotals, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         if self.format.json {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;
             let totals = json!({ "file": file, "znodes": znodes, "bytes": bytes, "ephemerals": ephemerals,
@@ -70,7 +71,7 @@ impl CommandRunner<'_> {
 }
 
 impl ExportTotals {
-    fn add(&mut self, znode: &Znode) {
+    fn add(&mut self, znode: &ZnodeContents) {
         self.znodes += 1;
         self.bytes += znode.data.len() as u64;
         self.ephemerals += u64::from(znode.stat.ephemeral_owner != 0);
@@ -88,7 +89,7 @@ async fn write_all(
     first: Option<WalkItem>,
     mut contents: ContentWalk,
     out: &mut (dyn Write + Send),
-) -> Result<ExportTotals, CommandError> {
+) -> Result<ExportTotals, ExecuteError> {
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
     OutputFormat::json(out, &ExportHeader::new(root))?;
@@ -107,7 +108,7 @@ async fn write_all(
         show_totals(&progress, "exporting", totals.znodes, totals.bytes);
         next = contents.next().await?;
     }
-    OutputFormat::json(out, &EndMarker::new(totals.znodes))?;
+    OutputFormat::json(out, &ExportEndMarker::new(totals.znodes))?;
     Ok(totals)
 }
 
@@ -123,9 +124,9 @@ fn create(name: &str, replace: bool) -> Result<std::fs::File, ShellError> {
     })
 }
 
-fn with_file_name(name: &str, failure: CommandError) -> CommandError {
+fn with_file_name(name: &str, failure: ExecuteError) -> ExecuteError {
     match failure {
-        CommandError::Output(error) => ShellError::usage(format_args!("cannot write {name}: {error}")).into(),
+        ExecuteError::Output(error) => ShellError::usage(format_args!("cannot write {name}: {error}")).into(),
         other => other,
     }
 }

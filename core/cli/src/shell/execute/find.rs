@@ -6,8 +6,8 @@ use super::super::contents::{ContentWalk, WalkItem, denied_path};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandError, CommandRunner, tree};
-use crate::shell::output::Output;
+use super::{CommandRunner, ExecuteError, tree};
+use crate::shell::output::OutputWriter;
 use crate::text::java_time;
 
 impl CommandRunner<'_> {
@@ -16,8 +16,8 @@ impl CommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: Output<'_>,
-    ) -> Result<(), CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<(), ExecuteError> {
         let denied = if filter.contains.is_some() {
             self.find_in_data(root, filter, with_stat, out).await?
         } else {
@@ -25,7 +25,7 @@ impl CommandRunner<'_> {
         };
         match denied {
             0 => Ok(()),
-            _ => Err(CommandError::Refused(format!("{denied} znode(s) were not searched: permission denied"))),
+            _ => Err(ExecuteError::Refused(format!("{denied} znode(s) were not searched: permission denied"))),
         }
     }
 
@@ -34,8 +34,8 @@ impl CommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: Output<'_>,
-    ) -> Result<u64, CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<u64, ExecuteError> {
         let mut walk = self.client.walk(root);
         let mut denied = 0;
         while let Some(node) = walk.next().await {
@@ -58,8 +58,8 @@ impl CommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: Output<'_>,
-    ) -> Result<u64, CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<u64, ExecuteError> {
         let mut contents = ContentWalk::new(self.client, root);
         let mut denied = 0;
         while let Some(content) = contents.next().await? {
@@ -79,7 +79,7 @@ impl CommandRunner<'_> {
         filter.matches(path, stat, self.client.session_id(), jiff::Timestamp::now().as_millisecond())
     }
 
-    fn print_found(&self, path: &str, stat: &Stat, with_stat: bool, out: Output<'_>) -> Result<(), CommandError> {
+    fn print_found(&self, path: &str, stat: &Stat, with_stat: bool, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, with_stat, stat, out);
         }

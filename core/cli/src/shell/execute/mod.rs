@@ -15,11 +15,11 @@ use std::io;
 
 use menagerie_core::client::{Client, CreateOptions, Error};
 
-use super::command::Command;
+use super::command::ShellCommand;
 use super::contents::is_denied;
-use super::failure::ShellError;
+use super::error::ShellError;
 use super::options::ShellOptions;
-use super::output::{Output, OutputFormat};
+use super::output::{OutputFormat, OutputWriter};
 use super::watches::ShellWatches;
 
 /// The client, watches and output settings that a command runs with.
@@ -31,7 +31,7 @@ pub(super) struct CommandRunner<'a> {
 }
 
 /// An error inside a command, before it is converted to a user-facing `ShellError`.
-enum CommandError {
+enum ExecuteError {
     Client(Error),
     /// The command's znode does not exist, although no request failed (`exists` returned `None`).
     Missing,
@@ -41,19 +41,19 @@ enum CommandError {
     Other(ShellError),
 }
 
-impl From<Error> for CommandError {
+impl From<Error> for ExecuteError {
     fn from(error: Error) -> Self {
         Self::Client(error)
     }
 }
 
-impl From<io::Error> for CommandError {
+impl From<io::Error> for ExecuteError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
 }
 
-impl From<ShellError> for CommandError {
+impl From<ShellError> for ExecuteError {
     fn from(failure: ShellError) -> Self {
         Self::Other(failure)
     }
@@ -61,44 +61,49 @@ impl From<ShellError> for CommandError {
 
 impl CommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
-    pub(super) async fn run(&mut self, command: &Command, out: Output<'_>) -> Result<(), ShellError> {
+    pub(super) async fn run(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellError> {
         let done = match command {
-            Command::Ls { .. } | Command::Get { .. } | Command::Stat { .. } | Command::GetAcl { .. } => {
-                self.read(command, out).await
+            ShellCommand::Ls { .. }
+            | ShellCommand::Get { .. }
+            | ShellCommand::Stat { .. }
+            | ShellCommand::GetAcl { .. } => self.read(command, out).await,
+            ShellCommand::Set { .. } | ShellCommand::SetAcl { .. } | ShellCommand::Create { .. } => {
+                self.write(command, out).await
             }
-            Command::Set { .. } | Command::SetAcl { .. } | Command::Create { .. } => self.write(command, out).await,
-            Command::Delete { path, version } => self.client.delete(path, *version).await.map_err(CommandError::from),
-            Command::DeleteAll { path, batch } => self.delete_all(command, path, *batch).await,
-            Command::Tree { path, depth, stat } => self.tree(path, *depth, *stat, out).await,
-            Command::Find { path, filter, stat } => self.find(path, filter, *stat, out).await,
-            Command::Diff(diff) => self.diff(diff, out).await,
-            Command::Recipes { path } => self.recipes(path, out).await,
-            Command::Export(export) => self.export(export, out).await,
-            Command::Import(import) => self.import(import, out).await,
-            Command::ListQuota { path } => self.list_quota(path, out).await,
-            Command::SetQuota { path, limits } => self.set_quota(path, limits).await,
-            Command::DelQuota { path, only } => self.delete_quota(path, only).await,
-            Command::Config { client, watch, stat } => self.config(*client, *watch, *stat, out).await,
-            Command::Reconfig(reconfig) => self.reconfig(reconfig, out).await,
+            ShellCommand::Delete { path, version } => {
+                self.client.delete(path, *version).await.map_err(ExecuteError::from)
+            }
+            ShellCommand::DeleteAll { path, batch } => self.delete_all(command, path, *batch).await,
+            ShellCommand::Tree { path, depth, stat } => self.tree(path, *depth, *stat, out).await,
+            ShellCommand::Find { path, filter, stat } => self.find(path, filter, *stat, out).await,
+            ShellCommand::Diff(diff) => self.diff(diff, out).await,
+            ShellCommand::Recipes { path } => self.recipes(path, out).await,
+            ShellCommand::Export(export) => self.export(export, out).await,
+            ShellCommand::Import(import) => self.import(import, out).await,
+            ShellCommand::ListQuota { path } => self.list_quota(path, out).await,
+            ShellCommand::SetQuota { path, limits } => self.set_quota(path, limits).await,
+            ShellCommand::DelQuota { path, only } => self.delete_quota(path, only).await,
+            ShellCommand::Config { client, watch, stat } => self.config(*client, *watch, *stat, out).await,
+            ShellCommand::Reconfig(reconfig) => self.reconfig(reconfig, out).await,
             _ => self.run_other(command, out).await,
         };
         done.map_err(|error| match error {
-            CommandError::Client(error) => ShellError::from_call(command, error),
-            CommandError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
-            CommandError::Output(error) => error.into(),
-            CommandError::Refused(reason) => ShellError::refused(reason),
-            CommandError::Other(failure) => failure,
+            ExecuteError::Client(error) => ShellError::from_call(command, error),
+            ExecuteError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
+            ExecuteError::Output(error) => error.into(),
+            ExecuteError::Refused(reason) => ShellError::refused(reason),
+            ExecuteError::Other(failure) => failure,
         })
     }
 
-    async fn run_other(&mut self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+    async fn run_other(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         match command {
-            Command::Sync { path } => {
+            ShellCommand::Sync { path } => {
                 self.client.sync(path).await?;
                 writeln!(out, "Sync is OK")?;
             }
-            Command::AddAuth { scheme, auth } => self.client.add_auth(scheme, auth.clone()).await?,
-            Command::AddWatch { path, mode } => {
+            ShellCommand::AddAuth { scheme, auth } => self.client.add_auth(scheme, auth.clone()).await?,
+            ShellCommand::AddWatch { path, mode } => {
                 let watch = self.client.watch(path, *mode).await?;
                 self.watches.add_persistent(path, watch);
             }

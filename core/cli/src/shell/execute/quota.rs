@@ -5,13 +5,13 @@ use menagerie_core::client::{Client, CreateOptions, Error, Version};
 use menagerie_core::wire::quota::{LIMITS_NODE as LIMITS, QUOTA_ROOT as ROOT, Quota, STATS_NODE as STATS};
 use menagerie_core::wire::{ErrorCode, path};
 
-use super::super::json::{QuotaJson, QuotaValues};
-use super::super::quota::{self, QuotaLimit, QuotaLimits, limited_path, quota_path};
-use super::{CommandError, CommandRunner, create_if_missing};
-use crate::shell::output::{Output, OutputFormat};
+use super::super::json::{QuotaJson, QuotaValuesJson};
+use super::super::quota::{self, QuotaLimitKind, QuotaLimits, limited_path, quota_path};
+use super::{CommandRunner, ExecuteError, create_if_missing};
+use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn list_quota(&self, path: &str, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let (tree, quota_path) = self.locate_quota(path);
         let (limits, stats) =
             (tree.get_data(&path::join(&quota_path, LIMITS)), tree.get_data(&path::join(&quota_path, STATS)));
@@ -22,7 +22,7 @@ impl CommandRunner<'_> {
         if self.format.json {
             return Ok(OutputFormat::json(
                 out,
-                &QuotaJson { path, limits: QuotaValues(&limits), used: QuotaValues(&used) },
+                &QuotaJson { path, limits: QuotaValuesJson(&limits), used: QuotaValuesJson(&used) },
             )?);
         }
         if self.format.for_terminal {
@@ -32,16 +32,16 @@ impl CommandRunner<'_> {
         Ok(writeln!(out, "Output stat for {path} {used}")?)
     }
 
-    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimits) -> Result<(), CommandError> {
+    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimits) -> Result<(), ExecuteError> {
         let (tree, quota_path) = self.locate_quota(path);
         if limited_path(&quota_path).starts_with(ROOT) {
-            return Err(CommandError::Refused(format!("cannot set a quota under the path: {ROOT}")));
+            return Err(ExecuteError::Refused(format!("cannot set a quota under the path: {ROOT}")));
         }
         if quota_path == ROOT {
-            return Err(CommandError::Refused("cannot set a quota on /: it would have no effect".to_owned()));
+            return Err(ExecuteError::Refused("cannot set a quota on /: it would have no effect".to_owned()));
         }
         if self.client.exists(path).await?.is_none() {
-            return Err(CommandError::Refused(format!("{path} does not exist.")));
+            return Err(ExecuteError::Refused(format!("{path} does not exist.")));
         }
         check_not_nested(&tree, &quota_path).await?;
         for ancestor in ancestors_and_self(&quota_path) {
@@ -59,14 +59,14 @@ impl CommandRunner<'_> {
         Ok(())
     }
 
-    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimit]) -> Result<(), CommandError> {
+    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitKind]) -> Result<(), ExecuteError> {
         let (tree, quota_path) = self.locate_quota(path);
         let limits_path = path::join(&quota_path, LIMITS);
         let missing = |error| refuse_if_no_node(error, format!("Quota does not exist for {path}"));
         if !only.is_empty() {
             let cleared: QuotaLimits = only.iter().map(|limit| (*limit, -1)).collect();
             return match update_limits(&tree, &limits_path, &cleared).await {
-                Err(CommandError::Client(error)) => Err(missing(error)),
+                Err(ExecuteError::Client(error)) => Err(missing(error)),
                 changed => changed.map(|_| ()),
             };
         }
@@ -88,19 +88,19 @@ impl CommandRunner<'_> {
 }
 
 /// Replaces a `NONODE` error with `message`.
-fn refuse_if_no_node(error: Error, message: String) -> CommandError {
-    if error.is_no_node() { CommandError::Refused(message) } else { error.into() }
+fn refuse_if_no_node(error: Error, message: String) -> ExecuteError {
+    if error.is_no_node() { ExecuteError::Refused(message) } else { error.into() }
 }
 
 /// Fails if an ancestor or a descendant already has a quota. Quotas must not nest, because the server enforces only the
 /// nearest one.
-async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), CommandError> {
+async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), ExecuteError> {
     let path = limited_path(quota_path);
     let mut above = quota_path;
     while above != ROOT {
         above = path::parent(above);
         if tree.exists(&path::join(above, LIMITS)).await?.is_some() {
-            return Err(CommandError::Refused(format!(
+            return Err(ExecuteError::Refused(format!(
                 "{path} has a parent {} which has a quota",
                 limited_path(above)
             )));
@@ -114,7 +114,7 @@ async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), Command
         };
         if path::name(&node.path) == LIMITS && path::parent(&node.path) != quota_path {
             let child = limited_path(path::parent(&node.path));
-            return Err(CommandError::Refused(format!("{path} has a child {child} which has a quota")));
+            return Err(ExecuteError::Refused(format!("{path} has a child {child} which has a quota")));
         }
     }
     Ok(())
@@ -136,7 +136,7 @@ fn was_created<T>(created: Result<T, Error>) -> Result<bool, Error> {
 }
 
 /// Updates existing limits with a versioned write, and retries if another client changes them concurrently.
-async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) -> Result<Quota, CommandError> {
+async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) -> Result<Quota, ExecuteError> {
     loop {
         let (data, stat) = tree.get_data(limits_path).await?;
         let mut limits = parse(limits_path, &data)?;
@@ -148,17 +148,17 @@ async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) 
     }
 }
 
-fn parse(path: &str, data: &[u8]) -> Result<Quota, CommandError> {
+fn parse(path: &str, data: &[u8]) -> Result<Quota, ExecuteError> {
     Quota::from_data(Some(data))
-        .map_err(|error| CommandError::Refused(format!("cannot parse the quota of {path}: {error}")))
+        .map_err(|error| ExecuteError::Refused(format!("cannot parse the quota of {path}: {error}")))
 }
 
 fn warn_if_exceeded(limits: &Quota, used: &Quota) {
     let (count, bytes) = (used.count(), used.bytes());
-    if quota::is_exceeded(limits, QuotaLimit::Count, QuotaLimit::CountHard, count) {
+    if quota::is_exceeded(limits, QuotaLimitKind::Count, QuotaLimitKind::CountHard, count) {
         note!("[Warning]: the count quota you create is less than the existing count:{count}");
     }
-    if quota::is_exceeded(limits, QuotaLimit::Bytes, QuotaLimit::BytesHard, bytes) {
+    if quota::is_exceeded(limits, QuotaLimitKind::Bytes, QuotaLimitKind::BytesHard, bytes) {
         note!("[Warning]: the bytes quota you create is less than the existing bytes:{bytes}");
     }
 }
@@ -171,8 +171,8 @@ fn table(path: &str, limits: &Quota, used: &Quota) -> String {
     };
     let row = |name: &str, used: i64, soft: String, hard: String| format!("{name:<8}{used:>12}{soft:>12}{hard:>12}\n");
     let head = format!("{path}\n{:<8}{:>12}{:>12}{:>12}\n", "", "used", "soft limit", "hard limit");
-    head + &row("znodes", used.count(), limit(QuotaLimit::Count), limit(QuotaLimit::CountHard))
-        + &row("bytes", used.bytes(), limit(QuotaLimit::Bytes), limit(QuotaLimit::BytesHard))
+    head + &row("znodes", used.count(), limit(QuotaLimitKind::Count), limit(QuotaLimitKind::CountHard))
+        + &row("bytes", used.bytes(), limit(QuotaLimitKind::Bytes), limit(QuotaLimitKind::BytesHard))
 }
 
 #[cfg(test)]
@@ -187,8 +187,10 @@ mod tests {
 
     #[test]
     fn terminal_output_is_a_table() {
-        let limits = quota::with_limits(&QuotaLimits::from([(QuotaLimit::Count, 5), (QuotaLimit::BytesHard, 100)]));
-        let expected = "/a\n                used  soft limit  hard limit\nznodes             2           5           -\nbytes              6           -         100\n";
+        let limits =
+            quota::with_limits(&QuotaLimits::from([(QuotaLimitKind::Count, 5), (QuotaLimitKind::BytesHard, 100)]));
+        let expected = "/a\n                used  soft limit  hard limit\n\
+                        znodes             2           5           -\nbytes              6           -         100\n";
         assert_eq!(table("/a", &limits, &Quota::used(2, 6)), expected);
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::inspect::connections::addresses;
-use menagerie_core::inspect::recipes::{DetectedRecipe, Recipe, RecipeEntry, RecipeScanner, ZnodeSource};
+use menagerie_core::inspect::recipes::{DetectedRecipe, RecipeEntry, RecipeKind, RecipeScanner, ZnodeSource};
 use menagerie_core::wire::{Stat, path};
 use serde::Serialize;
 
 use super::super::format;
 use super::super::json::DataJson;
-use super::{CommandError, CommandRunner};
-use crate::shell::output::{Output, OutputFormat};
+use super::{CommandRunner, ExecuteError};
+use crate::shell::output::{OutputFormat, OutputWriter};
 use crate::text::{hex, java_time};
 
 /// Maximum number of children that are read and shown. Each child can hold up to 1 MiB of data.
@@ -24,7 +24,7 @@ const MAX_PAYLOAD_CHARS: usize = 60;
 const CONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
-struct EntryJson<'a> {
+struct RecipeEntryJson<'a> {
     recipe: String,
     part: &'static str,
     path: &'a str,
@@ -39,14 +39,14 @@ struct EntryJson<'a> {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn recipes(&self, root: &str, out: Output<'_>) -> Result<(), CommandError> {
-        let scanner = RecipeScanner { znodes: &ClientZnodes(self.client), max_entries: MAX_ENTRIES };
+    pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+        let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES };
         let findings = match scanner.scan(root).await? {
             Some(finding) => vec![finding],
             None => services(&scanner, root).await?,
         };
         if findings.is_empty() {
-            return Err(CommandError::Refused(format!(
+            return Err(ExecuteError::Refused(format!(
                 "no recipe recognised at {root}; `tree {root}` shows its contents"
             )));
         }
@@ -66,10 +66,10 @@ impl CommandRunner<'_> {
         &self,
         finding: &DetectedRecipe,
         addresses: &BTreeMap<i64, String>,
-        out: Output<'_>,
-    ) -> Result<(), CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<(), ExecuteError> {
         let DetectedRecipe { path, recipe, entries, more } = finding;
-        if let (Recipe::Counter(value), true) = (recipe, self.format.json) {
+        if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
             return Ok(OutputFormat::json(
                 out,
                 &serde_json::json!({ "recipe": recipe.name(), "path": path, "value": value }),
@@ -77,7 +77,7 @@ impl CommandRunner<'_> {
         }
         if !self.format.json {
             let count = match recipe {
-                Recipe::Counter(value) => format!(", at {value}"),
+                RecipeKind::Counter(value) => format!(", at {value}"),
                 _ => summary(entries),
             };
             writeln!(out, "{path}: {}{count}", recipe.name())?;
@@ -104,9 +104,9 @@ impl CommandRunner<'_> {
 }
 
 /// Reads the znodes of a recipe through a client.
-struct ClientZnodes<'a>(&'a Client);
+struct ClientZnodeSource<'a>(&'a Client);
 
-impl ZnodeSource for ClientZnodes<'_> {
+impl ZnodeSource for ClientZnodeSource<'_> {
     type Error = Error;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
@@ -131,12 +131,16 @@ fn ignore_no_node<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 /// Treats `root` as a service registry and returns the children that are services.
-async fn services(scanner: &RecipeScanner<'_, ClientZnodes<'_>>, root: &str) -> Result<Vec<DetectedRecipe>, Error> {
+async fn services(
+    scanner: &RecipeScanner<'_, ClientZnodeSource<'_>>,
+    root: &str,
+) -> Result<Vec<DetectedRecipe>, Error> {
     let mut names = scanner.znodes.0.get_children(root).await?;
     names.sort_unstable();
     let mut services = Vec::new();
     for name in names.iter().take(MAX_ENTRIES) {
-        services.extend(scanner.scan(&path::join(root, name)).await?.filter(|found| found.recipe == Recipe::Service));
+        services
+            .extend(scanner.scan(&path::join(root, name)).await?.filter(|found| found.recipe == RecipeKind::Service));
     }
     Ok(services)
 }
@@ -156,11 +160,11 @@ fn summary(entries: &[RecipeEntry]) -> String {
 
 fn entry_json<'a>(
     entry: &'a RecipeEntry,
-    recipe: Recipe,
+    recipe: RecipeKind,
     session: Option<i64>,
     address: Option<&'a str>,
-) -> EntryJson<'a> {
-    EntryJson {
+) -> RecipeEntryJson<'a> {
+    RecipeEntryJson {
         recipe: recipe.name(),
         part: entry.role.name(),
         path: &entry.path,

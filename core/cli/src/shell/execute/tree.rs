@@ -1,13 +1,13 @@
 //! The `tree` command, which draws a subtree, and the Stat summary that it shares with `find -s`.
 
-use menagerie_core::client::Visited;
+use menagerie_core::client::VisitedNode;
 use menagerie_core::wire::{Stat, path};
 
 use super::super::contents::denied_path;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandError, CommandRunner};
-use crate::shell::output::Output;
+use super::{CommandRunner, ExecuteError};
+use crate::shell::output::OutputWriter;
 
 impl CommandRunner<'_> {
     pub(super) async fn tree(
@@ -15,10 +15,10 @@ impl CommandRunner<'_> {
         root: &str,
         depth: Option<usize>,
         with_stat: bool,
-        out: Output<'_>,
-    ) -> Result<(), CommandError> {
+        out: OutputWriter<'_>,
+    ) -> Result<(), ExecuteError> {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
-        let mut drawing = TreePrefix::default();
+        let mut drawing = TreePrefixBuilder::default();
         let mut denied: u64 = 0;
         while let Some(node) = walk.next().await {
             let node = match node {
@@ -53,20 +53,20 @@ impl CommandRunner<'_> {
         }
         match denied {
             0 => Ok(()),
-            _ => Err(CommandError::Refused(format!("{denied} znode(s) are not shown: permission denied"))),
+            _ => Err(ExecuteError::Refused(format!("{denied} znode(s) are not shown: permission denied"))),
         }
     }
 }
 
 /// Builds the box-drawing prefix of each line of the tree.
 #[derive(Default)]
-struct TreePrefix {
+struct TreePrefixBuilder {
     /// For each ancestor of the current znode, whether it is the last of its siblings.
     last: Vec<bool>,
 }
 
-impl TreePrefix {
-    fn branch(&mut self, node: &Visited) -> String {
+impl TreePrefixBuilder {
+    fn branch(&mut self, node: &VisitedNode) -> String {
         self.last.truncate(node.depth);
         let bars = self.last.iter().skip(1).map(|&last| if last { "    " } else { "│   " });
         let mut branch: String = bars.collect();

@@ -1,27 +1,27 @@
-//! The commands that read or write a single znode, and simple queries such as `whoami`.
+//! The basic znode commands, such as `ls`, `get`, `set` and `setAcl`, and simple queries such as `whoami`.
 
 use menagerie_core::client::{CreateOptions, Error, Version};
 use menagerie_core::inspect::text::hex_dump;
 use menagerie_core::wire::{Acl, Stat};
 use serde_json::json;
 
-use super::super::command::{Command, DataFormat};
+use super::super::command::{DataFormat, ShellCommand};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
 use super::super::watches::WatchTarget;
-use super::{CommandError, CommandRunner};
-use crate::shell::output::{Output, OutputFormat};
+use super::{CommandRunner, ExecuteError};
+use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn read(&mut self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn read(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         match command {
-            Command::Ls { path, recursive: true, watch, .. } => {
+            ShellCommand::Ls { path, recursive: true, watch, .. } => {
                 if *watch {
                     self.children(path, true).await?;
                 }
                 self.list_all(path, out).await
             }
-            Command::Ls { path, stat, watch, .. } => {
+            ShellCommand::Ls { path, stat, watch, .. } => {
                 let (mut names, node) = self.children(path, *watch).await?;
                 if self.format.json {
                     names.sort_unstable();
@@ -31,7 +31,7 @@ impl CommandRunner<'_> {
                 out.write_all(format::names(names).as_bytes())?;
                 self.print_stat(*stat, &node, out)
             }
-            Command::Get { path, stat, watch, data_format } => {
+            ShellCommand::Get { path, stat, watch, data_format } => {
                 let (data, node) = self.data(path, *watch).await?;
                 if self.format.json {
                     let data =
@@ -42,8 +42,8 @@ impl CommandRunner<'_> {
                 out.write_all(&self.format_data(&data, *data_format))?;
                 self.print_stat(*stat, &node, out)
             }
-            Command::Stat { path, watch } => self.stat(path, *watch, out).await,
-            Command::GetAcl { path, stat } => {
+            ShellCommand::Stat { path, watch } => self.stat(path, *watch, out).await,
+            ShellCommand::GetAcl { path, stat } => {
                 let (acl, node) = self.client.get_acl(path).await?;
                 if self.format.json {
                     let acl = Some(json::acl(&acl));
@@ -57,9 +57,9 @@ impl CommandRunner<'_> {
     }
 
     /// Runs `getEphemerals`, `getAllChildrenNumber` or `whoami`.
-    pub(super) async fn query(&mut self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn query(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         match command {
-            Command::GetEphemerals { prefix } => {
+            ShellCommand::GetEphemerals { prefix } => {
                 let mut paths = self.client.get_ephemerals(prefix).await?;
                 if self.format.json {
                     paths.sort_unstable();
@@ -68,7 +68,7 @@ impl CommandRunner<'_> {
                     out.write_all(format::names(paths).as_bytes())?;
                 }
             }
-            Command::GetAllChildrenNumber { path } => {
+            ShellCommand::GetAllChildrenNumber { path } => {
                 let number = self.client.get_all_children_number(path).await?;
                 if self.format.json {
                     OutputFormat::json(out, &json!({ "path": path, "number": number }))?;
@@ -76,7 +76,7 @@ impl CommandRunner<'_> {
                     writeln!(out, "{number}")?;
                 }
             }
-            Command::WhoAmI => {
+            ShellCommand::WhoAmI => {
                 let identities = self.client.who_am_i().await?;
                 if self.format.json {
                     let identity = |id: &menagerie_core::wire::proto::ClientInfo| json!({ "scheme": id.auth_scheme, "user": id.user });
@@ -113,7 +113,7 @@ impl CommandRunner<'_> {
     }
 
     /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
-    async fn stat(&mut self, path: &str, watch: bool, out: Output<'_>) -> Result<(), CommandError> {
+    async fn stat(&mut self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
             self.watches.add(path, WatchTarget::Data, watch);
@@ -124,7 +124,7 @@ impl CommandRunner<'_> {
         match stat {
             Some(stat) if self.format.json => print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, &stat, out),
             Some(stat) => self.print_stat(true, &stat, out),
-            None => Err(CommandError::Missing),
+            None => Err(ExecuteError::Missing),
         }
     }
 
@@ -137,7 +137,7 @@ impl CommandRunner<'_> {
         }
     }
 
-    async fn list_all(&self, path: &str, out: Output<'_>) -> Result<(), CommandError> {
+    async fn list_all(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             if self.format.json {
@@ -150,7 +150,7 @@ impl CommandRunner<'_> {
     }
 
     /// Prints `stat` if `requested` is set.
-    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         if requested && self.format.for_terminal {
             let now = jiff::Timestamp::now().as_millisecond();
             let table = format::stat_table(stat, self.format.style, now, self.client.session_id());
@@ -167,20 +167,20 @@ pub(super) fn print_json(
     mut znode: ZnodeJson<'_>,
     with_stat: bool,
     stat: &Stat,
-    out: Output<'_>,
-) -> Result<(), CommandError> {
+    out: OutputWriter<'_>,
+) -> Result<(), ExecuteError> {
     znode.stat = with_stat.then(|| StatJson::from(stat));
     Ok(OutputFormat::json(out, &znode)?)
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn write(&self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+    pub(super) async fn write(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         match command {
-            Command::Set { path, data, stat, version } => {
+            ShellCommand::Set { path, data, stat, version } => {
                 let node = self.client.set_data(path, data.clone(), *version).await?;
                 self.print_written(path, *stat, &node, out)
             }
-            Command::Create { path, data, mode, ttl, acl } => {
+            ShellCommand::Create { path, data, mode, ttl, acl } => {
                 let mut options = CreateOptions::new(*mode);
                 if let Some(ttl) = ttl {
                     options = options.ttl(*ttl);
@@ -198,8 +198,10 @@ impl CommandRunner<'_> {
                 }
                 Ok(writeln!(out, "Created {}", created.path)?)
             }
-            Command::SetAcl { path, recursive: true, acl, version, .. } => self.set_acls(path, acl, *version).await,
-            Command::SetAcl { path, acl, stat, version, .. } => {
+            ShellCommand::SetAcl { path, recursive: true, acl, version, .. } => {
+                self.set_acls(path, acl, *version).await
+            }
+            ShellCommand::SetAcl { path, acl, stat, version, .. } => {
                 let node = self.client.set_acl(path, acl.clone(), *version).await?;
                 self.print_written(path, *stat, &node, out)
             }
@@ -208,14 +210,20 @@ impl CommandRunner<'_> {
     }
 
     /// Prints the Stat after a write: always with `--json`, otherwise only if `requested` is set.
-    fn print_written(&self, path: &str, requested: bool, stat: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+    fn print_written(
+        &self,
+        path: &str,
+        requested: bool,
+        stat: &Stat,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ExecuteError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, stat, out);
         }
         self.print_stat(requested, stat, out)
     }
 
-    async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), CommandError> {
+    async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), ExecuteError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             self.client.set_acl(&node.path, acl.to_vec(), version).await?;

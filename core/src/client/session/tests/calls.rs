@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use super::harness::Harness;
+use super::harness::SessionHarness;
 use crate::client::State;
-use crate::client::error::Cause;
+use crate::client::error::ErrorCause;
 use crate::wire::proto::xid;
 use crate::wire::{ErrorCode, OpCode};
 
 #[test]
 fn replies_complete_calls_in_order() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     let xids: Vec<i32> = harness.sent().into_iter().map(|request| request.xid).collect();
     assert_eq!(xids, [1, 2]);
     harness.reply(1, 3, 0);
     assert!(read.is_ok() && write.is_waiting());
     harness.reply(2, 4, -103);
-    assert!(matches!(write.cause(), Cause::Code { code: ErrorCode::BadVersion, write: true }));
+    assert!(matches!(write.cause(), ErrorCause::Code { code: ErrorCode::BadVersion, write: true }));
 }
 
 #[test]
 fn connection_loss_fails_sent_requests_and_keeps_queued_ones() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     let queued = harness.write();
@@ -38,7 +38,7 @@ fn connection_loss_fails_sent_requests_and_keeps_queued_ones() {
 
 #[test]
 fn a_reply_out_of_order_ends_the_connection() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     harness.reply(2, 3, 0);
@@ -48,7 +48,7 @@ fn a_reply_out_of_order_ends_the_connection() {
 
 #[test]
 fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (sent, queued, other) = (harness.read(), harness.read(), harness.read());
     queued.abandon();
     assert_eq!(harness.sent().len(), 2);
@@ -61,7 +61,7 @@ fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
 
 #[test]
 fn calls_made_before_there_is_a_session_wait_for_it() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     let call = harness.read();
     assert_eq!(harness.open().session_id, 0);
     assert_eq!(harness.ops(), [], "only the connect request is sent before the response");
@@ -72,7 +72,7 @@ fn calls_made_before_there_is_a_session_wait_for_it() {
 
 #[test]
 fn credentials_are_sent_first_on_every_connection() {
-    let mut harness = Harness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
     harness.accept();
     harness.read();
     let later = harness.auth();
@@ -97,19 +97,19 @@ fn credentials_are_sent_first_on_every_connection() {
 
 #[test]
 fn refused_credentials_end_the_session() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (auth, read, write) = (harness.auth(), harness.read(), harness.write());
     harness.sent();
     harness.reply(xid::AUTH, 0, -115);
     assert_eq!(harness.log(), ["AuthFailed", "disconnect"]);
-    assert!(matches!(auth.cause(), Cause::AuthFailed));
-    assert!(matches!(read.cause(), Cause::AuthFailed));
+    assert!(matches!(auth.cause(), ErrorCause::AuthFailed));
+    assert!(matches!(read.cause(), ErrorCause::AuthFailed));
     assert!(write.is_outcome_unknown(), "the outcome of a sent write is unknown");
 }
 
 #[test]
 fn queued_requests_are_sent_in_one_batch() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     for _ in 0..100 {
         harness.read();
     }
@@ -121,7 +121,7 @@ fn queued_requests_are_sent_in_one_batch() {
 
 #[test]
 fn malformed_reply_drops_the_connection() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let read = harness.read();
     harness.sent();
     harness.receive(&7_i32);

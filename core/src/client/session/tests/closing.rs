@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::harness::{Harness, ID, TIMEOUT};
-use crate::client::error::Cause;
+use super::harness::{ID, SessionHarness, TIMEOUT};
+use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::client::{SessionCredentials, State};
@@ -11,12 +11,12 @@ use crate::wire::{OpCode, Zxid};
 
 #[test]
 fn close_completes_earlier_calls_and_rejects_later_ones() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let before = harness.read();
     let close = harness.close();
     let again = harness.close();
     let after = harness.read();
-    assert!(matches!(after.cause(), Cause::Closed));
+    assert!(matches!(after.cause(), ErrorCause::Closed));
     assert_eq!(harness.ops(), [OpCode::GetData, OpCode::CloseSession]);
     harness.reply(1, 1, 0);
     assert!(before.is_ok() && close.is_waiting());
@@ -28,7 +28,7 @@ fn close_completes_earlier_calls_and_rejects_later_ones() {
 
 #[test]
 fn close_while_disconnected_returns_after_one_round() {
-    let mut harness = Harness::connected(2);
+    let mut harness = SessionHarness::connected(2);
     harness.fail_connection();
     let close = harness.close();
     harness.accept();
@@ -43,14 +43,14 @@ fn close_while_disconnected_returns_after_one_round() {
     assert_eq!(harness.state(), State::Closed);
     assert_eq!(harness.valid_until(), None);
     assert!(harness.close().is_ok(), "closing again succeeds");
-    assert!(matches!(harness.read().cause(), Cause::Closed));
+    assert!(matches!(harness.read().cause(), ErrorCause::Closed));
 }
 
 /// Regression test: a server that was restarting when its client was dropped never got the close request, and kept the
 /// ephemeral znodes until the session expired.
 #[test]
 fn close_is_retried_in_the_background() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -79,7 +79,7 @@ fn close_is_retried_in_the_background() {
 
 #[test]
 fn background_close_stops_after_the_session_timeout() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.fail_connection();
     harness.fail_connection();
     let close = harness.close();
@@ -97,7 +97,7 @@ fn background_close_stops_after_the_session_timeout() {
 /// Regression test: a session granted just as its client was closed was left to expire.
 #[test]
 fn close_during_first_handshake_closes_the_granted_session() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     let call = harness.read();
     harness.open();
     call.abandon();
@@ -111,7 +111,7 @@ fn close_during_first_handshake_closes_the_granted_session() {
 
 #[test]
 fn a_first_handshake_that_fails_leaves_nothing_to_close() {
-    let mut harness = Harness::new(3);
+    let mut harness = SessionHarness::new(3);
     harness.open();
     let close = harness.close();
     harness.log();
@@ -122,7 +122,7 @@ fn a_first_handshake_that_fails_leaves_nothing_to_close() {
 
 #[test]
 fn read_only_session_is_not_closed_on_another_server() {
-    let mut harness = Harness::with(2, |config| config.read_only = true);
+    let mut harness = SessionHarness::with(2, |config| config.read_only = true);
     harness.open();
     harness.grant(TIMEOUT, true);
     let close = harness.close();
@@ -135,7 +135,7 @@ fn read_only_session_is_not_closed_on_another_server() {
 
 #[test]
 fn closing_ends_with_the_timeout_at_the_latest() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let close = harness.close();
     harness.sent();
     harness.advance(TIMEOUT * 2);
@@ -144,15 +144,15 @@ fn closing_ends_with_the_timeout_at_the_latest() {
 
 #[test]
 fn close_before_connecting_succeeds_immediately() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     let call = harness.read();
     assert!(harness.close().is_ok());
-    assert!(matches!(call.cause(), Cause::Closed));
+    assert!(matches!(call.cause(), ErrorCause::Closed));
 }
 
 #[test]
 fn a_session_that_expired_while_closing_is_closed() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.fail_connection();
     let close = harness.close();
     harness.advance(Duration::from_millis(500));
@@ -168,7 +168,7 @@ fn a_session_that_expired_while_closing_is_closed() {
 fn drop_before_resume_leaves_the_session_open() {
     let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
     for opens in [false, true] {
-        let mut harness = Harness::with(2, |config| config.resume = Some(resume));
+        let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
         if opens {
             harness.open();
         }
@@ -176,7 +176,7 @@ fn drop_before_resume_leaves_the_session_open() {
         assert!(harness.session.is_ended());
         assert_eq!(harness.connects(), 1, "only the initial attempt");
     }
-    let mut harness = Harness::with(2, |config| config.resume = Some(resume));
+    let mut harness = SessionHarness::with(2, |config| config.resume = Some(resume));
     let close = harness.close();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::CloseSession], "an explicit close still closes the session");
@@ -188,7 +188,7 @@ fn drop_before_resume_leaves_the_session_open() {
 /// back.
 #[test]
 fn detach_ends_the_client_but_not_the_session() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let read = harness.read();
     harness.sent();
     harness.command(SessionCommand::Detach(None));
@@ -201,13 +201,13 @@ fn detach_ends_the_client_but_not_the_session() {
 /// Regression test: `detach` returned credentials for a session that was being closed.
 #[test]
 fn detach_fails_while_closing() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let close = harness.close();
     let detach = harness.detach();
-    assert!(matches!(detach.cause(), Cause::Closed), "detach fails while closing");
+    assert!(matches!(detach.cause(), ErrorCause::Closed), "detach fails while closing");
     assert!(close.is_waiting(), "the close continues");
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 5, 0);
     assert!(close.is_ok());
-    assert!(matches!(harness.detach().cause(), Cause::Closed));
+    assert!(matches!(harness.detach().cause(), ErrorCause::Closed));
 }

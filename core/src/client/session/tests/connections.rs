@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::harness::{Harness, ID, TIMEOUT};
-use crate::client::error::Cause;
+use super::harness::{ID, SessionHarness, TIMEOUT};
+use crate::client::error::ErrorCause;
 use crate::client::{ConnectFailure, SessionCredentials, State};
 use crate::wire::proto::xid;
 use crate::wire::{OpCode, Zxid};
@@ -15,7 +15,7 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 
 #[test]
 fn new_session_sends_zero_id_zxid_and_password() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     assert_eq!(harness.log(), ["connect 1"]);
     let connect_request = harness.accept();
     assert_eq!(
@@ -32,7 +32,7 @@ fn new_session_sends_zero_id_zxid_and_password() {
 
 #[test]
 fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.advance(TIMEOUT / 3 - MILLISECOND);
     assert_eq!(harness.ops(), []);
     harness.advance(MILLISECOND);
@@ -48,7 +48,7 @@ fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
 
 #[test]
 fn reconnects_after_two_thirds_of_the_timeout_without_data() {
-    let mut harness = Harness::connected(2);
+    let mut harness = SessionHarness::connected(2);
     harness.advance(TIMEOUT * 2 / 3 - MILLISECOND);
     assert_eq!(harness.log(), Vec::<String>::new());
     harness.advance(MILLISECOND);
@@ -60,7 +60,7 @@ fn reconnects_after_two_thirds_of_the_timeout_without_data() {
 
 #[test]
 fn pings_use_the_negotiated_timeout() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     harness.open();
     harness.grant(Duration::from_secs(30), false);
     harness.advance(Duration::from_secs(10) - MILLISECOND);
@@ -71,7 +71,7 @@ fn pings_use_the_negotiated_timeout() {
 
 #[test]
 fn reconnect_sends_session_id_password_and_last_zxid() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x77, 0);
@@ -85,7 +85,7 @@ fn reconnect_sends_session_id_password_and_last_zxid() {
 #[test]
 fn resume_sends_the_given_credentials() {
     let resume = SessionCredentials { id: 0x99, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = Harness::with(1, |config| config.resume = Some(resume));
+    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
     let connect_request = harness.open();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0x99, Zxid(4)));
     harness.grant(Duration::ZERO, false);
@@ -97,17 +97,17 @@ fn resume_sends_the_given_credentials() {
 #[test]
 fn different_session_id_in_response_means_expiry() {
     let resume = SessionCredentials { id: ID + 1, password: [3; 16], last_zxid: Zxid(4) };
-    let mut harness = Harness::with(1, |config| config.resume = Some(resume));
+    let mut harness = SessionHarness::with(1, |config| config.resume = Some(resume));
     let call = harness.read();
     harness.accept();
     assert_eq!(harness.log()[1..], ["Expired", "disconnect"]);
-    assert!(matches!(call.cause(), Cause::SessionExpired));
+    assert!(matches!(call.cause(), ErrorCause::SessionExpired));
     assert_eq!((harness.credentials().unwrap().id, harness.valid_until()), (ID + 1, None));
 }
 
 #[test]
 fn only_a_server_expires_a_session() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let call = harness.read();
     for _ in 0..100 {
         harness.fail_connection();
@@ -118,15 +118,15 @@ fn only_a_server_expires_a_session() {
     harness.open();
     harness.grant(Duration::ZERO, false);
     assert_eq!(harness.state(), State::Expired);
-    assert!(matches!(call.cause(), Cause::SessionExpired));
-    assert!(matches!(harness.read().cause(), Cause::SessionExpired));
+    assert!(matches!(call.cause(), ErrorCause::SessionExpired));
+    assert!(matches!(harness.read().cause(), ErrorCause::SessionExpired));
     assert_eq!(harness.valid_until(), None);
     assert!(harness.session.poll_timeout().is_none() && harness.session.is_ended());
 }
 
 #[test]
 fn a_round_goes_through_all_hosts_before_any_delay() {
-    let mut harness = Harness::new(3);
+    let mut harness = SessionHarness::new(3);
     let mut ports = harness.log();
     for _ in 0..2 {
         harness.fail_connection();
@@ -154,7 +154,7 @@ fn a_round_goes_through_all_hosts_before_any_delay() {
 fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
     let granted = Duration::from_secs(2);
     for seed in 0..20 {
-        let mut harness = Harness::with(1, |config| config.seed = seed);
+        let mut harness = SessionHarness::with(1, |config| config.seed = seed);
         harness.open();
         harness.grant(granted, false);
         let mut longest = Duration::ZERO;
@@ -171,12 +171,12 @@ fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
 /// the shell's whole 10 s timeout.
 #[test]
 fn hung_host_leaves_time_for_the_others() {
-    let next = |harness: &mut Harness| {
+    let next = |harness: &mut SessionHarness| {
         let due = harness.session.poll_timeout().unwrap() - harness.now;
         harness.advance(due);
         due
     };
-    let long = |hosts| Harness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
+    let long = |hosts| SessionHarness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
     let mut harness = long(3);
     assert_eq!(next(&mut harness), Duration::from_millis(250), "the first connection attempt is slow");
     harness.open();
@@ -197,8 +197,8 @@ fn hung_host_leaves_time_for_the_others() {
 /// Regression test: the client did not record why hosts failed, so every error suggested that no server was running.
 #[test]
 fn most_informative_host_failure_is_reported() {
-    let mut harness = Harness::new(3);
-    let failure = |harness: &Harness| harness.session.snapshot().connect_failure;
+    let mut harness = SessionHarness::new(3);
+    let failure = |harness: &SessionHarness| harness.session.snapshot().connect_failure;
     assert_eq!(failure(&harness), None);
     harness.fail_connection_with(ErrorKind::NotFound);
     assert_eq!(failure(&harness), Some(ConnectFailure::UnknownHost));
@@ -224,7 +224,7 @@ fn most_informative_host_failure_is_reported() {
 
 #[test]
 fn handshake_alone_does_not_reset_the_backoff() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     harness.accept();
     harness.log();
     harness.fail_connection();
@@ -241,7 +241,7 @@ fn handshake_alone_does_not_reset_the_backoff() {
 
 #[test]
 fn read_only_session_is_replaced_on_reconnect() {
-    let mut harness = Harness::with(1, |config| config.read_only = true);
+    let mut harness = SessionHarness::with(1, |config| config.read_only = true);
     assert_eq!(harness.open().read_only, Some(true));
     harness.grant(TIMEOUT, true);
     assert_eq!(harness.state(), State::ConnectedReadOnly);
@@ -256,7 +256,7 @@ fn read_only_session_is_replaced_on_reconnect() {
 /// expired its session.
 #[test]
 fn read_only_server_does_not_extend_validity() {
-    let mut harness = Harness::with(1, |config| config.read_only = true);
+    let mut harness = SessionHarness::with(1, |config| config.read_only = true);
     harness.accept();
     harness.advance(Duration::from_secs(1));
     harness.fail_connection();
@@ -275,7 +275,7 @@ fn read_only_server_does_not_extend_validity() {
 
 #[test]
 fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
-    let mut harness = Harness::new(1);
+    let mut harness = SessionHarness::new(1);
     assert_eq!(harness.valid_until(), None);
     harness.accept();
     assert_eq!(harness.valid_until(), Some(TIMEOUT));

@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::super::{ConnectionState, Session, SessionConfig, SessionOutput};
-use crate::client::error::Cause;
+use super::super::{ClientSession, ConnectionState, SessionConfig, SessionOutput};
+use crate::client::error::ErrorCause;
 use crate::client::event::{EventKind, WatchedEvent};
-use crate::client::net::four_letter::ServerState;
+use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    NoRecord, RawResult, Request, Responder, SessionCommand, SessionTime, WatchId, WatchKind, WatchRequest, Watcher,
+    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionTime, WatchId, WatchKind,
+    WatchRequest, WatchSink,
 };
 use crate::client::{HostFailure, SessionCredentials, State};
-use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent, xid};
 use crate::wire::{HostPort, OpCode, Zxid, frame};
 
@@ -27,7 +28,7 @@ pub(super) const ID: i64 = 0x10;
 /// A test call that stores its result.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TestCall {
-    answer: Rc<RefCell<Option<RawResult>>>,
+    result: Rc<RefCell<Option<RawResult>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
@@ -37,33 +38,33 @@ impl TestCall {
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.answer.borrow().is_none()
+        self.result.borrow().is_none()
     }
 
     pub(super) fn is_ok(&self) -> bool {
-        matches!(*self.answer.borrow(), Some(Ok(_)))
+        matches!(*self.result.borrow(), Some(Ok(_)))
     }
 
-    pub(super) fn cause(&self) -> Cause {
-        self.answer.borrow().clone().unwrap().unwrap_err()
+    pub(super) fn cause(&self) -> ErrorCause {
+        self.result.borrow().clone().unwrap().unwrap_err()
     }
 
     pub(super) fn is_connection_loss(&self) -> bool {
-        matches!(self.cause(), Cause::ConnectionLoss { may_have_applied: false, .. })
+        matches!(self.cause(), ErrorCause::ConnectionLoss { may_have_applied: false, .. })
     }
 
     pub(super) fn is_outcome_unknown(&self) -> bool {
-        matches!(self.cause(), Cause::ConnectionLoss { may_have_applied: true, .. })
+        matches!(self.cause(), ErrorCause::ConnectionLoss { may_have_applied: true, .. })
     }
 }
 
-impl Responder for TestCall {
+impl CallResponder for TestCall {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
 
-    fn complete(self, answer: RawResult) {
-        assert!(self.answer.replace(Some(answer)).is_none(), "completed twice");
+    fn complete(self, result: RawResult) {
+        assert!(self.result.replace(Some(result)).is_none(), "completed twice");
     }
 }
 
@@ -85,7 +86,7 @@ impl TestWatch {
     }
 }
 
-impl Watcher for TestWatch {
+impl WatchSink for TestWatch {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
@@ -103,8 +104,8 @@ pub(super) struct SentRequest {
     pub(super) record: Bytes,
 }
 
-pub(super) struct Harness {
-    pub(super) session: Session<TestCall, TestWatch>,
+pub(super) struct SessionHarness {
+    pub(super) session: ClientSession<TestCall, TestWatch>,
     pub(super) now: SessionTime,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
@@ -117,7 +118,7 @@ pub(super) struct Harness {
     serial: u64,
 }
 
-impl Harness {
+impl SessionHarness {
     pub(super) fn new(hosts: u16) -> Self {
         Self::with(hosts, |_| {})
     }
@@ -133,8 +134,8 @@ impl Harness {
             seed: 1,
         };
         change(&mut config);
-        let mut harness = Harness {
-            session: Session::new(config, SessionTime::ZERO),
+        let mut harness = SessionHarness {
+            session: ClientSession::new(config, SessionTime::ZERO),
             now: SessionTime::ZERO,
             new_sasl_exchange: || None,
             log: Vec::new(),
@@ -169,7 +170,7 @@ impl Harness {
                     self.outage_log.push(format!("recovered {:.1}", waited.as_secs_f64()));
                 }
                 SessionOutput::State(state) => self.log.push(format!("{state:?}")),
-                SessionOutput::Complete(responder, answer) => responder.complete(answer),
+                SessionOutput::Complete(responder, result) => responder.complete(result),
                 SessionOutput::Notify(watcher, event) => watcher.notify(event),
             }
         }
@@ -235,7 +236,7 @@ impl Harness {
     }
 
     /// Completes the `srvr` probe in progress.
-    pub(super) fn complete_state_probe(&mut self, state: Option<ServerState>) {
+    pub(super) fn complete_state_probe(&mut self, state: Option<ServingState>) {
         self.session.on_state_probe(state);
         self.drain_outputs();
     }
@@ -270,7 +271,7 @@ impl Harness {
         let mut bytes = BytesMut::from(&self.bytes()[..]);
         let mut sent = Vec::new();
         while let Some(frame) = frame::take(&mut bytes, usize::MAX).unwrap() {
-            let mut reader = Reader::new(&frame);
+            let mut reader = JuteReader::new(&frame);
             let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
             sent.push(SentRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
         }
@@ -308,7 +309,7 @@ impl Harness {
         self.drain_outputs();
     }
 
-    fn submit(&mut self, mut request: Request<TestCall, TestWatch>) -> TestCall {
+    fn submit(&mut self, mut request: QueuedRequest<TestCall, TestWatch>) -> TestCall {
         let call = TestCall::default();
         request.responder = Some(call.clone());
         self.command(SessionCommand::Submit(request));
@@ -316,19 +317,19 @@ impl Harness {
     }
 
     pub(super) fn read(&mut self) -> TestCall {
-        self.submit(Request::new(OpCode::GetData, false, None, &NoRecord))
+        self.submit(QueuedRequest::new(OpCode::GetData, false, None, &EmptyRecord))
     }
 
     pub(super) fn write(&mut self) -> TestCall {
-        self.submit(Request::new(OpCode::SetData, true, None, &NoRecord))
+        self.submit(QueuedRequest::new(OpCode::SetData, true, None, &EmptyRecord))
     }
 
     pub(super) fn auth(&mut self) -> TestCall {
-        self.submit(Request::new(
+        self.submit(QueuedRequest::new(
             OpCode::Auth,
             false,
-            Some(crate::client::session::request::SpecialRequest::Auth),
-            &NoRecord,
+            Some(crate::client::session::request::SpecialRequestKind::Auth),
+            &EmptyRecord,
         ))
     }
 
@@ -342,7 +343,7 @@ impl Harness {
         self.serial += 1;
         let id = WatchId { path: path.into(), kind, serial: self.serial };
         let watched = TestWatch::default();
-        let mut request = Request::new(OpCode::GetData, false, None, &NoRecord);
+        let mut request = QueuedRequest::new(OpCode::GetData, false, None, &EmptyRecord);
         request.watch = Some(WatchRequest { id: id.clone(), watcher: watched.clone() });
         (self.submit(request), watched, id)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::Harness;
+use super::harness::SessionHarness;
 use crate::client::net::login::SaslExchange;
 use crate::client::{ConnectFailure, State};
 use crate::wire::jute::{Decode, Encode};
@@ -33,20 +33,20 @@ impl Encode for SaslReply {
     }
 }
 
-fn harness(hosts: u16) -> Harness {
-    let mut harness = Harness::with(hosts, |_| {});
+fn harness(hosts: u16) -> SessionHarness {
+    let mut harness = SessionHarness::with(hosts, |_| {});
     harness.new_sasl_exchange = || Some(Box::new(FakeExchange));
     harness
 }
 
 /// Asserts that exactly one SASL request was sent, and returns its token.
-fn token(harness: &mut Harness) -> Secret {
+fn token(harness: &mut SessionHarness) -> Secret {
     let sent = harness.sent();
     assert_eq!(sent.iter().map(|request| request.op).collect::<Vec<_>>(), [OpCode::Sasl]);
     SaslToken::from_bytes(&sent[0].record).unwrap().token.unwrap()
 }
 
-fn log_in(harness: &mut Harness) {
+fn log_in(harness: &mut SessionHarness) {
     assert_eq!(*token(harness), b"hello"[..]);
     harness.receive(&SaslReply(0, Some("who?")));
     assert_eq!(*token(harness), b"bob"[..]);

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use super::harness::{Harness, TIMEOUT};
-use crate::client::net::four_letter::ServerState;
+use super::harness::{SessionHarness, TIMEOUT};
+use crate::client::net::four_letter::ServingState;
 use crate::client::{ConnectFailure, State};
 use crate::wire::Zxid;
 
@@ -24,7 +24,7 @@ enum HostBehavior {
 }
 
 /// Simulates `hosts` for `time`, or until the session connects. Returns the number of connection attempts.
-fn simulate(harness: &mut Harness, hosts: &[HostBehavior], time: Duration) -> usize {
+fn simulate(harness: &mut SessionHarness, hosts: &[HostBehavior], time: Duration) -> usize {
     let (end, mut connects) = (harness.now + time, 0);
     loop {
         let log = harness.log();
@@ -69,7 +69,7 @@ fn restarted_host_is_found_within_a_second() {
         for (seed, outage_ms) in (0..40).zip([0, 150, 900, 4000, 61_000].into_iter().cycle()) {
             let mut hosts = vec![kind; 1];
             hosts.extend(&others);
-            let mut harness = Harness::with(hosts.len() as u16, |config| config.seed = seed);
+            let mut harness = SessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &hosts, Duration::from_millis(outage_ms));
@@ -94,7 +94,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
             vec![Unreachable, Hangs, Serves, Serves, Serves],
             vec![Hangs, Hangs, Hangs, Serves, Serves, Serves, Serves],
         ] {
-            let mut harness = Harness::with(hosts.len() as u16, |config| config.seed = seed);
+            let mut harness = SessionHarness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &hosts, SECOND * 10);
@@ -109,7 +109,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
 fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
     for kind in [HostBehavior::Refuses, HostBehavior::Closes, HostBehavior::Unreachable] {
         for hosts in [1, 3, 7] {
-            let mut harness = Harness::with(hosts, |config| config.seed = 3);
+            let mut harness = SessionHarness::with(hosts, |config| config.seed = 3);
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 10);
@@ -120,10 +120,11 @@ fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
     }
 }
 
-/// With a fixed handshake timeout, a client could never connect to an ensemble whose servers are all overloaded.
+/// The handshake timeout grows when all hosts time out. With a fixed timeout, a client could never connect to an
+/// ensemble whose servers are all overloaded.
 #[test]
 fn handshake_timeout_grows_when_all_hosts_are_slow() {
-    let mut harness = Harness::new(3);
+    let mut harness = SessionHarness::new(3);
     harness.accept();
     harness.fail_connection();
     simulate(&mut harness, &[HostBehavior::Hangs; 3], SECOND * 8);
@@ -136,7 +137,7 @@ fn handshake_timeout_grows_when_all_hosts_are_slow() {
 
 #[test]
 fn slow_connection_attempt_can_still_win() {
-    let mut harness = Harness::new(3);
+    let mut harness = SessionHarness::new(3);
     let first = harness.session.host.clone().unwrap();
     harness.advance(Duration::from_millis(600));
     assert_eq!(harness.connects(), 3, "the other hosts are tried in parallel");
@@ -148,7 +149,7 @@ fn slow_connection_attempt_can_still_win() {
 
 #[test]
 fn long_outage_emits_warnings_and_a_recovery() {
-    let mut harness = Harness::connected(2);
+    let mut harness = SessionHarness::connected(2);
     harness.advance(SECOND);
     harness.fail_connection();
     let hosts = [HostBehavior::Refuses, HostBehavior::Unreachable];
@@ -173,7 +174,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
 
 #[test]
 fn short_outage_emits_no_warning() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.fail_connection();
     simulate(&mut harness, &[HostBehavior::Refuses], TIMEOUT / 2);
     simulate(&mut harness, &[HostBehavior::Serves], SECOND);
@@ -184,7 +185,7 @@ fn short_outage_emits_no_warning() {
 /// Regression test: an ensemble restored from a backup refused a client forever, and the client reported no reason.
 #[test]
 fn host_that_closes_connections_is_probed() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x57, 0);
@@ -195,9 +196,9 @@ fn host_that_closes_connections_is_probed() {
     harness.fail_connection_with(ErrorKind::UnexpectedEof);
     simulate(&mut harness, &[HostBehavior::Closes], SECOND * 3);
     assert_eq!(harness.outage_log, ["probe 1"]);
-    let failure = |harness: &Harness| harness.failures[0].failure;
+    let failure = |harness: &SessionHarness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
-    harness.complete_state_probe(Some(ServerState::Serving(Zxid(0x5))));
+    harness.complete_state_probe(Some(ServingState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
     simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
     assert_eq!(harness.outage_log[..2], ["probe 1", "outage 9.0"]);
@@ -207,7 +208,7 @@ fn host_that_closes_connections_is_probed() {
         "later closed connections keep the specific reason"
     );
     simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
-    harness.complete_state_probe(Some(ServerState::NotServing));
+    harness.complete_state_probe(Some(ServingState::NotServing));
     assert_eq!(failure(&harness), ConnectFailure::NoQuorum);
     simulate(&mut harness, &[HostBehavior::Refuses], SECOND);
     assert_eq!(failure(&harness), ConnectFailure::Refused);
@@ -217,7 +218,7 @@ fn host_that_closes_connections_is_probed() {
 #[test]
 fn early_expiry_is_distinguished_from_a_timeout() {
     for (away, is_early) in [(TIMEOUT / 3, true), (TIMEOUT * 2, false)] {
-        let mut harness = Harness::connected(1);
+        let mut harness = SessionHarness::connected(1);
         harness.fail_connection();
         simulate(&mut harness, &[HostBehavior::Refuses], away);
         simulate(&mut harness, &[HostBehavior::Hangs], SECOND);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{Harness, SentRequest};
+use super::harness::{SentRequest, SessionHarness};
 use crate::client::event::EventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::jute::Decode;
@@ -13,7 +13,7 @@ const CREATED: i32 = 1;
 const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 
-fn reconnect(harness: &mut Harness) -> Vec<SentRequest> {
+fn reconnect(harness: &mut SessionHarness) -> Vec<SentRequest> {
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     harness.accept();
@@ -22,7 +22,7 @@ fn reconnect(harness: &mut Harness) -> Vec<SentRequest> {
 
 #[test]
 fn watch_is_set_only_by_a_successful_reply() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, set, _) = harness.watch(WatchKind::Data);
     let (_, failed, _) = harness.watch(WatchKind::Child);
     let (_, missing, _) = harness.watch(WatchKind::Exist);
@@ -40,7 +40,7 @@ fn watch_is_set_only_by_a_successful_reply() {
 
 #[test]
 fn watches_are_restored_from_the_last_reply_zxid() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 0x50, 0);
@@ -59,7 +59,7 @@ fn watches_are_restored_from_the_last_reply_zxid() {
 /// first reply advanced `last_zxid`, so earlier changes to paths in the second request were never reported.
 #[test]
 fn last_zxid_does_not_advance_until_all_watches_are_restored() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let watched: Vec<_> = (0..200).map(|n| harness.watch_at(&format!("/{n:0>1000}"), WatchKind::Data).1).collect();
     for xid in harness.sent().into_iter().map(|request| request.xid) {
         harness.reply(xid, 0x50, 0);
@@ -87,7 +87,7 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
 /// Regression test: the client stayed with a server that failed `setWatches`, so its watches never fired.
 #[test]
 fn failed_set_watches_reconnects_with_backoff() {
-    let mut harness = Harness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
@@ -108,7 +108,7 @@ fn failed_set_watches_reconnects_with_backoff() {
 
 #[test]
 fn watches_come_after_credentials_and_before_calls() {
-    let mut harness = Harness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
+    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.accept();
     harness.watch(WatchKind::Data);
     harness.sent();
@@ -121,7 +121,7 @@ fn watches_come_after_credentials_and_before_calls() {
 
 #[test]
 fn persistent_watches_get_resynced_after_a_reconnect() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -137,7 +137,7 @@ fn persistent_watches_get_resynced_after_a_reconnect() {
 
 #[test]
 fn a_watch_whose_reply_was_lost_is_not_set_again() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (call, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     assert_eq!(reconnect(&mut harness), []);
@@ -148,7 +148,7 @@ fn a_watch_whose_reply_was_lost_is_not_set_again() {
 
 #[test]
 fn the_last_watch_dropped_is_removed_from_the_server() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, first, first_id) = harness.watch(WatchKind::Data);
     let (_, _second, second_id) = harness.watch(WatchKind::Exist);
     harness.sent();
@@ -171,7 +171,7 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
 
 #[test]
 fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (call, watched, id) = harness.watch(WatchKind::Child);
     harness.sent();
     call.abandon();
@@ -184,7 +184,7 @@ fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
 
 #[test]
 fn watch_dropped_while_disconnected_sends_no_request() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -197,7 +197,7 @@ fn watch_dropped_while_disconnected_sends_no_request() {
 
 #[test]
 fn a_removal_does_not_outlive_its_connection() {
-    let mut harness = Harness::connected(1);
+    let mut harness = SessionHarness::connected(1);
     let (_, _watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
@@ -208,7 +208,7 @@ fn a_removal_does_not_outlive_its_connection() {
 #[test]
 fn every_watch_is_notified_when_the_session_ends() {
     for (state, kind) in [("expired", EventKind::SessionExpired), ("closed", EventKind::Closed)] {
-        let mut harness = Harness::connected(1);
+        let mut harness = SessionHarness::connected(1);
         let (_, one_shot, _) = harness.watch(WatchKind::Data);
         let (_, persistent, _) = harness.watch(WatchKind::Persistent);
         harness.sent();

@@ -21,25 +21,25 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{KerberosConfig, Login, Users};
+use super::{DigestLogin, KerberosConfig, SaslUsers};
 use crate::wire::Secret;
 use tokens::{JaasToken, JaasTokenizer};
 
 /// The sections of a JAAS file. The `Debug` output shows only the section names.
 ///
 /// ```
-/// # use menagerie_core::security::sasl::{Jaas, JaasError};
+/// # use menagerie_core::security::sasl::{JaasConfig, JaasError};
 /// let text = r#"Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="bob" password="secret"; };"#;
-/// let jaas = Jaas::parse(text)?;
+/// let jaas = JaasConfig::parse(text)?;
 /// assert_eq!(jaas.login("Client")?.user(), "bob");
 /// assert!(jaas.users("Server").is_err());
 /// # Ok::<(), JaasError>(())
 /// ```
 #[derive(Clone, Default)]
-pub struct Jaas(BTreeMap<String, Section>);
+pub struct JaasConfig(BTreeMap<String, JaasSection>);
 
 #[derive(Clone, Default)]
-struct Section {
+struct JaasSection {
     /// Line on which the section starts, counted from 1.
     line: usize,
     modules: Vec<String>,
@@ -59,7 +59,10 @@ pub enum JaasError {
         expected: &'static str,
     },
     /// The requested section does not exist.
-    #[error("there is no section `{name}`; the file has {}", if available.is_empty() { "no sections".to_owned() } else { available.join(", ") })]
+    #[error(
+        "there is no section `{name}`; the file has {}",
+        if available.is_empty() { "no sections".to_owned() } else { available.join(", ") }
+    )]
     NoSection {
         /// The name of the requested section.
         name: String,
@@ -68,7 +71,8 @@ pub enum JaasError {
     },
     /// The section uses a login module that is not password-based.
     #[error(
-        "line {line}: section `{section}` has the module {module}, which does not use passwords: use DigestLoginModule, or Krb5LoginModule on both sides"
+        "line {line}: section `{section}` has the module {module}, which does not use passwords: use \
+         DigestLoginModule, or Krb5LoginModule on both sides"
     )]
     Module {
         /// The line on which the section starts.
@@ -90,7 +94,7 @@ pub enum JaasError {
     },
 }
 
-impl Jaas {
+impl JaasConfig {
     /// Parses the contents of a JAAS file.
     ///
     /// # Errors
@@ -106,7 +110,7 @@ impl Jaas {
                 return Err(JaasError::Syntax { line, expected: "a unique section name, but this one is a duplicate" });
             }
         }
-        Ok(Jaas(sections))
+        Ok(JaasConfig(sections))
     }
 
     /// Returns the users that the section `name` accepts. The default sections are `Server` for clients and
@@ -114,10 +118,10 @@ impl Jaas {
     ///
     /// # Errors
     /// Fails if the section is missing, is not password-based, or defines no user.
-    pub fn users(&self, name: &str) -> Result<Users, JaasError> {
+    pub fn users(&self, name: &str) -> Result<SaslUsers, JaasError> {
         let section = self.section(name)?;
         let named = section.options.iter().filter_map(|(key, value)| Some((key.strip_prefix("user_")?, value.clone())));
-        let users: Users = named.collect();
+        let users: SaslUsers = named.collect();
         if users.is_empty() {
             return Err(section.missing(name, "user_NAME=\"PASSWORD\""));
         }
@@ -129,11 +133,11 @@ impl Jaas {
     ///
     /// # Errors
     /// Fails if the section is missing, is not password-based, or lacks the user name or the password.
-    pub fn login(&self, name: &str) -> Result<Login, JaasError> {
+    pub fn login(&self, name: &str) -> Result<DigestLogin, JaasError> {
         let section = self.section(name)?;
         let user = section.options.get("username").ok_or_else(|| section.missing(name, "username"))?;
         let password = section.options.get("password").ok_or_else(|| section.missing(name, "password"))?;
-        Ok(Login::new(String::from_utf8_lossy(user), password.clone()))
+        Ok(DigestLogin::new(String::from_utf8_lossy(user), password.clone()))
     }
 
     /// Returns the Kerberos settings of the section `name`, if it exists and uses `Krb5LoginModule`.
@@ -155,7 +159,7 @@ impl Jaas {
         self.0.contains_key(name)
     }
 
-    fn section(&self, name: &str) -> Result<&Section, JaasError> {
+    fn section(&self, name: &str) -> Result<&JaasSection, JaasError> {
         let Some(section) = self.0.get(name) else {
             return Err(JaasError::NoSection { name: name.to_owned(), available: self.0.keys().cloned().collect() });
         };
@@ -172,21 +176,21 @@ impl Jaas {
     }
 }
 
-impl fmt::Debug for Jaas {
+impl fmt::Debug for JaasConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-impl Section {
+impl JaasSection {
     fn missing(&self, name: &str, option: &'static str) -> JaasError {
         JaasError::Missing { line: self.line, section: name.to_owned(), option }
     }
 }
 
 /// Parses the body of a section: `{ module flag key=value …; … };`
-fn section(tokens: &mut JaasTokenizer<'_>, line: usize) -> Result<Section, JaasError> {
-    let mut section = Section { line, ..Section::default() };
+fn section(tokens: &mut JaasTokenizer<'_>, line: usize) -> Result<JaasSection, JaasError> {
+    let mut section = JaasSection { line, ..JaasSection::default() };
     tokens.expect_punct('{', "`{` after the section name")?;
     loop {
         match tokens.next()? {

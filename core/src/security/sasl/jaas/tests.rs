@@ -7,8 +7,8 @@ use super::*;
 
 const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
-fn is_login(jaas: &Jaas, section: &str, user: &str, password: &str) -> bool {
-    jaas.login(section).unwrap() == Login::new(user.to_owned(), password.to_owned())
+fn is_login(jaas: &JaasConfig, section: &str, user: &str, password: &str) -> bool {
+    jaas.login(section).unwrap() == DigestLogin::new(user.to_owned(), password.to_owned())
 }
 
 #[test]
@@ -23,8 +23,8 @@ fn parses_users_and_credentials() {
         "Other Client" {{ {MODULE} username=bob1 password="x"; }};
         Client {{ {MODULE} password="" username="ann" ; }};"#
     );
-    let jaas = Jaas::parse(&text).unwrap();
-    let expected: Users = [("super", "admin//secret"), ("bob", "bob\"s\\ secret")].into_iter().collect();
+    let jaas = JaasConfig::parse(&text).unwrap();
+    let expected: SaslUsers = [("super", "admin//secret"), ("bob", "bob\"s\\ secret")].into_iter().collect();
     assert_eq!(jaas.users("Server").unwrap(), expected);
     assert!(is_login(&jaas, "Other Client", "bob1", "x") && is_login(&jaas, "Client", "ann", ""));
     assert_eq!(format!("{jaas:?}"), r#"{"Client", "Other Client", "Server"}"#);
@@ -35,13 +35,16 @@ fn errors_name_the_missing_section_or_option() {
     let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"/zk.keytab\"";
     let text =
         format!("Server {{ {MODULE} user=\"bob\"; }};\nClient {{ {MODULE} username=\"bob\"; }};\nK {{ {kerberos}; }};");
-    let jaas = Jaas::parse(&text).unwrap();
+    let jaas = JaasConfig::parse(&text).unwrap();
     let message = |error: JaasError| error.to_string();
     assert_eq!(message(jaas.users("Server").unwrap_err()), "line 1: section `Server` has no user_NAME=\"PASSWORD\"");
     assert_eq!(message(jaas.login("Client").unwrap_err()), "line 2: section `Client` has no password");
     assert!(message(jaas.users("K").unwrap_err()).starts_with("line 3: section `K` has the module com.sun"));
     assert_eq!(message(jaas.users("X").unwrap_err()), "there is no section `X`; the file has Client, K, Server");
-    assert_eq!(message(Jaas::default().users("X").unwrap_err()), "there is no section `X`; the file has no sections");
+    assert_eq!(
+        message(JaasConfig::default().users("X").unwrap_err()),
+        "there is no section `X`; the file has no sections"
+    );
 }
 
 #[test]
@@ -60,7 +63,7 @@ fn syntax_errors_give_the_line_and_hide_values() {
         ("/* secret", 1, "`*/`"),
     ];
     for (text, line, words) in table {
-        let error = Jaas::parse(text).unwrap_err().to_string();
+        let error = JaasConfig::parse(text).unwrap_err().to_string();
         assert!(error.starts_with(&format!("line {line}: expected {words}")), "{text:?}: {error}");
         assert!(!error.contains("secret"), "{error}");
     }
@@ -69,13 +72,13 @@ fn syntax_errors_give_the_line_and_hide_values() {
 proptest! {
     #[test]
     fn parse_never_panics(text in "([A-Za-z]{1,3}|[{};=\"/* \n\\\\]){0,60}") {
-        let _ = Jaas::parse(&text);
+        let _ = JaasConfig::parse(&text);
     }
 
     #[test]
     fn quoted_passwords_round_trip(password in "[^\n\r$]{0,30}") {
         let quoted = password.replace('\\', "\\\\").replace('"', "\\\"");
-        let jaas = Jaas::parse(&format!("C {{ {MODULE} username=\"u\" password=\"{quoted}\"; }};")).unwrap();
+        let jaas = JaasConfig::parse(&format!("C {{ {MODULE} username=\"u\" password=\"{quoted}\"; }};")).unwrap();
         prop_assert!(is_login(&jaas, "C", "u", &password));
     }
 }
@@ -86,12 +89,12 @@ fn login_module_selects_the_mechanism() {
         Keys { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/k" principal="zk/a@R"; };
         Cache { com.sun.security.auth.module.Krb5LoginModule required keyTab="/k" useTicketCache=true ticketCache="/c"; };
         Kafka { org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="b"; };"#;
-    let jaas = Jaas::parse(text).unwrap();
+    let jaas = JaasConfig::parse(text).unwrap();
     let keys = KerberosConfig { keytab: Some("/k".into()), ..KerberosConfig::default() };
     assert_eq!(jaas.kerberos("Keys"), Some(keys.principal("zk/a@R")));
     assert_eq!(
         jaas.kerberos("Cache"),
         Some(KerberosConfig { ticket_cache: Some("/c".into()), ..KerberosConfig::default() })
     );
-    assert_eq!((jaas.kerberos("Kafka"), jaas.login("Kafka")), (None, Ok(Login::new("bob", "b"))));
+    assert_eq!((jaas.kerberos("Kafka"), jaas.login("Kafka")), (None, Ok(DigestLogin::new("bob", "b"))));
 }

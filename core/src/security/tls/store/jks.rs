@@ -1,4 +1,4 @@
-//! Parser for Java's JKS format. Certificates are stored in plain text, keys are encrypted with a SHA-1 key stream, and
+//! Parser for Java's JKS format. Certificates are stored unencrypted, keys are encrypted with a SHA-1 key stream, and
 //! the file ends with a digest of its contents.
 
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -28,7 +28,7 @@ pub(in crate::security::tls) fn parse(bytes: &[u8], password: &Secret) -> Result
 
 /// Parses the entries of a store, given the bytes before its digest. `password` is in UTF-16BE.
 pub(in crate::security::tls) fn entries(body: &[u8], password: &[u8]) -> Result<StoreContents, StoreDecodeError> {
-    let mut input = DataInput(body);
+    let mut input = JksReader(body);
     let (_magic, version) = (input.int()?, input.int()?);
     let mut contents = StoreContents::default();
     for _ in 0..input.int()? {
@@ -90,9 +90,9 @@ fn octets(der: &[u8]) -> Option<&[u8]> {
 }
 
 /// Reads big-endian values like Java's `DataInputStream`.
-struct DataInput<'a>(&'a [u8]);
+struct JksReader<'a>(&'a [u8]);
 
-impl<'a> DataInput<'a> {
+impl<'a> JksReader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], StoreDecodeError> {
         let (taken, rest) = self.0.split_at_checked(length).ok_or_else(corrupt)?;
         self.0 = rest;

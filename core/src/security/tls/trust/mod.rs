@@ -11,7 +11,7 @@ use webpki::{
     UnknownStatusPolicy, anchor_from_trusted_cert,
 };
 
-use super::certificate::{Certificate, CertificateUsage};
+use super::certificate::{CertificateUsage, ParsedCertificate};
 use super::provider::algorithms;
 
 #[cfg(test)]
@@ -34,7 +34,8 @@ impl TrustStore {
         certificates: Vec<CertificateDer<'static>>,
         revoked: &[CertificateRevocationListDer<'static>],
     ) -> Result<Self, webpki::Error> {
-        let is_ca = |der: &&CertificateDer<'_>| Certificate::parse(der).is_some_and(|certificate| certificate.is_ca());
+        let is_ca =
+            |der: &&CertificateDer<'_>| ParsedCertificate::parse(der).is_some_and(|certificate| certificate.is_ca());
         let anchor = |der| anchor_from_trusted_cert(der).ok().map(|anchor| anchor.to_owned());
         let authorities = certificates.iter().filter(is_ca).filter_map(anchor).collect();
         let revoked = revoked.iter().map(|list| OwnedCertRevocationList::from_der(list).map(Into::into));
@@ -63,7 +64,7 @@ impl TrustStore {
         usage: CertificateUsage,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
-        let certificate = Certificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        let certificate = ParsedCertificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
         if !certificate.allows_usage(usage) {
             return Err(CertificateError::InvalidPurpose);
         }
@@ -139,12 +140,12 @@ fn to_certificate_error(error: webpki::Error) -> CertificateError {
 /// `openssl x509 -req` created version 1 certificates before OpenSSL 3.2. ZooKeeper accepts them, but `webpki` cannot
 /// parse them. They have no extensions, so there is little to check, and no chain is built.
 pub(super) fn verify_v1_issuer(
-    certificate: &Certificate<'_>,
+    certificate: &ParsedCertificate<'_>,
     trusted: &[CertificateDer<'_>],
 ) -> Result<(), CertificateError> {
     // Name constraints are not evaluated here, so a CA that has any is not accepted as the issuer.
     let mut authorities =
-        trusted.iter().filter_map(Certificate::parse).filter(|it| it.is_ca() && !it.has_name_constraints());
+        trusted.iter().filter_map(ParsedCertificate::parse).filter(|it| it.is_ca() && !it.has_name_constraints());
     let is_signed = authorities.any(|authority| certificate.is_signed_by(&authority));
     if is_signed { Ok(()) } else { Err(CertificateError::UnknownIssuer) }
 }

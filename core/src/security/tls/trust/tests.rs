@@ -10,7 +10,7 @@ use rcgen::{
 
 use super::*;
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+type TestCa = CertifiedIssuer<'static, KeyPair>;
 
 /// Returns a time in 2030. By default, rcgen's certificates are valid for any realistic time.
 fn now() -> UnixTime {
@@ -23,14 +23,14 @@ fn params(name: &str) -> CertificateParams {
     params
 }
 
-fn authority(name: &str) -> Authority {
+fn authority(name: &str) -> TestCa {
     let mut params = params(name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::CrlSign];
-    Authority::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    TestCa::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
-fn signed(by: &Authority, change: impl FnOnce(&mut CertificateParams)) -> CertificateDer<'static> {
+fn signed(by: &TestCa, change: impl FnOnce(&mut CertificateParams)) -> CertificateDer<'static> {
     let mut params = params("zk1");
     change(&mut params);
     params.signed_by(&KeyPair::generate().unwrap(), by).unwrap().der().clone()
@@ -83,13 +83,14 @@ fn self_signed_certificate_in_the_trust_store_is_accepted() {
     }
 }
 
-/// Otherwise any individually trusted peer could issue certificates for any identity.
+/// A trusted certificate that is not a CA cannot sign others. Otherwise any individually trusted peer could issue
+/// certificates for any identity.
 #[test]
 fn trusted_peer_cannot_act_as_a_ca() {
     let ca = authority("ours");
     let mut params = params("zk1");
     params.is_ca = IsCa::ExplicitNoCa;
-    let peer = Authority::signed_by(params, KeyPair::generate().unwrap(), &ca).unwrap();
+    let peer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &ca).unwrap();
     let trust = trusting(&[peer.der()]);
     assert_eq!(verify(&trust, peer.der()), Ok(()));
     assert_eq!(verify(&trust, &signed(&peer, |_| {})), Err(CertificateError::UnknownIssuer));
@@ -103,7 +104,7 @@ fn chain_must_be_complete() {
     let root = authority("root");
     let mut params = params("between");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let intermediate = Authority::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    let intermediate = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&intermediate, |_| {});
     let trust = trusting(&[root.der()]);
     assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use hyper::StatusCode;
 
-use super::output::CommandError;
+use super::output::AdminError;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
 use crate::server::telemetry::audit::{self, AuditRecord};
@@ -12,13 +12,13 @@ use crate::state::auth;
 use crate::wire::{ErrorCode, Id};
 
 /// The client that runs a command, as recorded in the audit log.
-pub(super) struct Caller {
+pub(super) struct AdminCaller {
     ids: Vec<Id>,
     ip: IpAddr,
     command: &'static str,
 }
 
-impl Caller {
+impl AdminCaller {
     /// Writes the command's outcome to the audit log.
     pub(super) fn audit(&self, context: &ServerContext, failure: Option<ErrorCode>) {
         let result = failure.map_or(audit::AuditOutcome::Success, audit::AuditOutcome::Failure);
@@ -34,9 +34,9 @@ pub(super) fn require_super_user(
     context: &ServerContext,
     request: &HttpRequest,
     command: &'static str,
-) -> Result<Caller, CommandError> {
+) -> Result<AdminCaller, AdminError> {
     let Some(header) = request.header("authorization") else {
-        return Err(CommandError::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
+        return Err(AdminError::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
     };
     let (scheme, credentials) = header.split_once(' ').unwrap_or((header, ""));
     let ip = request.peer.address.ip();
@@ -46,39 +46,40 @@ pub(super) fn require_super_user(
             auth::authenticate(&context.auth, scheme, Some(credentials.as_bytes()), &ip.to_string()).unwrap_or_default()
         }
     };
-    let caller = Caller { ids, ip, command };
+    let caller = AdminCaller { ids, ip, command };
     if caller.ids.iter().any(|id| id.scheme == "super") {
         return Ok(caller);
     }
     context.metrics.auth_failed.add(1);
     caller.audit(context, Some(ErrorCode::NoAuth));
     Err(if caller.ids.is_empty() {
-        let message = "Not authenticated: send `Authorization: digest user:password`, or `Authorization: x509` with a certificate \
-                   (admin.needClientAuth=true)";
-        CommandError::new(StatusCode::UNAUTHORIZED, message)
+        let message = "Not authenticated: send `Authorization: digest user:password`, or `Authorization: x509` \
+            with a certificate (admin.needClientAuth=true)";
+        AdminError::new(StatusCode::UNAUTHORIZED, message)
     } else {
-        let message = "Not authorized: this command is for the super user of DigestAuthenticationProvider.superDigest or \
-                   X509AuthenticationProvider.superUser";
-        CommandError::new(StatusCode::FORBIDDEN, message)
+        let message = "Not authorized: this command is for the super user of \
+            DigestAuthenticationProvider.superDigest or X509AuthenticationProvider.superUser";
+        AdminError::new(StatusCode::FORBIDDEN, message)
     })
 }
 
-/// Requires the super user, unless the four-letter word `word` is whitelisted and the request's `Host` is known.
+/// Requires the super user, unless the four-letter word `word` is whitelisted and the request's `Host` header
+/// names this server.
 ///
 /// The host check keeps cross-site pages from reading the response through DNS rebinding.
-pub(super) fn word(
+pub(super) fn require_whitelisted_or_super_user(
     context: &ServerContext,
     request: &HttpRequest,
     command: &'static str,
     word: &str,
-) -> Result<(), CommandError> {
+) -> Result<(), AdminError> {
     let is_allowed = context.config.four_letter_words.allows(word);
     if is_allowed && request.has_known_host(context) {
         return Ok(());
     }
-    require_super_user(context, request, command).map(drop).map_err(|CommandError { status, error }| {
+    require_super_user(context, request, command).map(drop).map_err(|AdminError { status, error }| {
         let (entry, key) =
             if is_allowed { ("this host's name", "console.hosts") } else { (word, "4lw.commands.whitelist") };
-        CommandError::new(status, format!("{error}; add {entry} to {key} to allow this command without authentication"))
+        AdminError::new(status, format!("{error}; add {entry} to {key} to allow this command without authentication"))
     })
 }

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
-use super::output::{CommandError, CommandResult, block_on, merged};
+use super::output::{AdminError, AdminResult, block_on, merged};
 use super::server::server_stats;
 use crate::server::ServerContext;
 use crate::server::admin::replica_query;
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 use crate::server::monitor::four_letter::{self, watches};
 
 pub(super) fn stats(context: &ServerContext) -> Value {
@@ -63,8 +63,9 @@ pub(super) fn reset(context: &ServerContext) -> Value {
 }
 
 /// Lists session expiry times and ephemeral znodes. Only the leader tracks expiry times.
-pub(super) fn dump(context: &ServerContext) -> CommandResult {
-    let expiries = block_on(replica_query::query(context, Event::GetSessionExpiries)).ok_or_else(CommandError::busy)?;
+pub(super) fn dump(context: &ServerContext) -> AdminResult {
+    let expiries =
+        block_on(replica_query::query(context, LoopEvent::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
     let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let paths = |session| context.shared.tree().ephemerals(session).collect::<Value>();
     Ok(json!({

@@ -3,39 +3,39 @@
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::output::{CommandError, CommandResult, block_on};
+use super::output::{AdminError, AdminResult, block_on};
 use crate::server::admin::replica_query;
-use crate::server::mailbox::Event;
-use crate::server::{Role, ServerContext};
+use crate::server::mailbox::LoopEvent;
+use crate::server::{ServerContext, ZabRole};
 use crate::wire::HostPort;
-use crate::wire::ensemble::{self, Member, PeerAddress};
+use crate::wire::ensemble::{self, ConfiguredMember, PeerAddress};
 
 /// Selects the quorum port or the election port of a member's address.
 type PortSelector = fn(&PeerAddress) -> u16;
 const QUORUM: PortSelector = |address| address.quorum_port;
 const ELECTION: PortSelector = |address| address.election_port;
 
-pub(super) fn leader(context: &ServerContext) -> CommandResult {
+pub(super) fn leader(context: &ServerContext) -> AdminResult {
     let leader = match *context.roles.borrow() {
-        Role::Leading { .. } => context.config.server_id.filter(|_| context.config.is_distributed()),
-        Role::Following { leader, .. } | Role::Observing { leader, .. } => Some(leader),
-        Role::Looking => None,
+        ZabRole::Leading { .. } => context.config.server_id.filter(|_| context.config.is_distributed()),
+        ZabRole::Following { leader, .. } | ZabRole::Observing { leader, .. } => Some(leader),
+        ZabRole::Looking => None,
     };
-    let id = leader.ok_or_else(|| CommandError::new(StatusCode::OK, "server is not initialized"))?;
+    let id = leader.ok_or_else(|| AdminError::new(StatusCode::OK, "server is not initialized"))?;
     let hosts = context.members().members.get(&id).map(|leader| hosts(leader).join("|")).unwrap_or_default();
     Ok(json!({ "is_leader": leader == context.config.server_id, "leader_id": id, "leader_ip": hosts }))
 }
 
-pub(super) fn observers(context: &ServerContext) -> CommandResult {
-    let learner_stats = block_on(replica_query::query(context, Event::GetLearnerStats))
-        .ok_or_else(CommandError::busy)?
+pub(super) fn observers(context: &ServerContext) -> AdminResult {
+    let learner_stats = block_on(replica_query::query(context, LoopEvent::GetLearnerStats))
+        .ok_or_else(AdminError::busy)?
         .unwrap_or_default();
     let observers = learner_stats.synced_observers.iter().map(|(id, sent)| json!({ "sid": id, "last_zxid": sent.0 }));
     Ok(json!({ "synced_observers": observers.len(), "observers": observers.collect::<Value>() }))
 }
 
 pub(super) fn voting_view(context: &ServerContext) -> Value {
-    let view = |member: &Member| {
+    let view = |member: &ConfiguredMember| {
         json!({
             "server_addresses": addresses(member, QUORUM),
             "election_addresses": addresses(member, ELECTION),
@@ -56,7 +56,7 @@ pub(super) fn zabstate(context: &ServerContext) -> Value {
     let (own, zxid) = (members.get(&id), context.shared.tree().last_zxid());
     json!({
         "myid": id,
-        "is_leader": matches!(role, Role::Leading { .. }),
+        "is_leader": matches!(role, ZabRole::Leading { .. }),
         "quorum_address": own.map(|own| address_fields(own, QUORUM)),
         "election_address": own.map(|own| address_fields(own, ELECTION)),
         "client_address": own.and_then(|own| own.client.as_ref()).map(ToString::to_string),
@@ -64,12 +64,12 @@ pub(super) fn zabstate(context: &ServerContext) -> Value {
         "last_zxid": zxid.to_string(),
         "zab_epoch": zxid.epoch(),
         "zab_counter": zxid.counter(),
-        "zabstate": if role == Role::Looking { "election" } else { "broadcast" },
+        "zabstate": if role == ZabRole::Looking { "election" } else { "broadcast" },
     })
 }
 
 /// Returns a member's addresses as ZooKeeper's JSON fields, except the fields for which ZooKeeper pings each address.
-fn address_fields(member: &Member, port: PortSelector) -> Value {
+fn address_fields(member: &ConfiguredMember, port: PortSelector) -> Value {
     let (all, ports) = (addresses(member, port), member.addresses.iter().map(port));
     json!({
         "empty": all.is_empty(),
@@ -81,7 +81,7 @@ fn address_fields(member: &Member, port: PortSelector) -> Value {
     })
 }
 
-fn addresses(member: &Member, port: PortSelector) -> Vec<String> {
+fn addresses(member: &ConfiguredMember, port: PortSelector) -> Vec<String> {
     member
         .addresses
         .iter()
@@ -89,10 +89,10 @@ fn addresses(member: &Member, port: PortSelector) -> Vec<String> {
         .collect()
 }
 
-fn hosts(member: &Member) -> Vec<&str> {
+fn hosts(member: &ConfiguredMember) -> Vec<&str> {
     member.addresses.iter().map(|address| address.host.as_str()).collect()
 }
 
-fn is_voter(member: &Member) -> bool {
-    member.role == ensemble::Role::Participant
+fn is_voter(member: &ConfiguredMember) -> bool {
+    member.role == ensemble::MemberRole::Participant
 }

@@ -15,41 +15,42 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use output::{CommandError, blocking};
+use output::{AdminError, blocking};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::request::HttpRequest;
-use super::response::{Response, method_not_allowed, response};
+use super::response::{HttpResponse, method_not_allowed, response};
 use crate::server::ServerContext;
-use table::{AdminCommand, COMMANDS, CommandHandler, Precondition};
-use transfers::TransferLock;
+use table::{AdminCommand, AdminHandler, COMMANDS, CommandPrecondition};
+use transfers::BackupTransferLock;
 
 /// State shared by all admin commands of one server.
-pub(super) struct AdminCommands {
+pub(super) struct AdminCommandRunner {
     context: Arc<ServerContext>,
     /// Single permit, so that only one response whose size grows with the number of clients is in memory at a time.
     listing: Arc<Semaphore>,
-    transfers: TransferLock,
+    transfers: BackupTransferLock,
 }
 
-/// A listing response. Holds the listing permit until the body has been sent.
-struct ListingBody {
+/// The response body of a command whose output grows with the number of clients. Holds the `listing` permit until the
+/// body has been sent.
+struct ListResponseBody {
     json: Vec<u8>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for ListingBody {
+impl AsRef<[u8]> for ListResponseBody {
     fn as_ref(&self) -> &[u8] {
         &self.json
     }
 }
 
-impl AdminCommands {
+impl AdminCommandRunner {
     pub(super) fn new(context: &Arc<ServerContext>) -> Self {
-        AdminCommands {
+        AdminCommandRunner {
             context: Arc::clone(context),
             listing: Arc::new(Semaphore::new(1)),
-            transfers: TransferLock::default(),
+            transfers: BackupTransferLock::default(),
         }
     }
 
@@ -60,51 +61,52 @@ impl AdminCommands {
         rest.strip_prefix('/').or(rest.is_empty().then_some(rest)).map(str::to_owned)
     }
 
-    pub(super) async fn handle(&self, name: &str, request: HttpRequest) -> Response {
+    pub(super) async fn handle(&self, name: &str, request: HttpRequest) -> HttpResponse {
         if name.is_empty() {
             return self.index();
         }
         let Some(command) = COMMANDS.iter().find(|command| command.name == name || command.aliases.contains(&name))
         else {
-            return CommandError::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
+            return AdminError::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
         };
         match command.run {
-            CommandHandler::Restore if request.head.method != Method::POST => method_not_allowed("POST"),
-            _ if !request.is_get() && !matches!(command.run, CommandHandler::Restore) => {
-                method_not_allowed("GET, HEAD")
-            }
+            AdminHandler::Restore if request.head.method != Method::POST => method_not_allowed("POST"),
+            _ if !request.is_get() && !matches!(command.run, AdminHandler::Restore) => method_not_allowed("GET, HEAD"),
             _ => self.run(command, request).await.unwrap_or_else(|error| error.response(command.name)),
         }
     }
 
-    async fn run(&self, command: &'static AdminCommand, request: HttpRequest) -> Result<Response, CommandError> {
+    async fn run(&self, command: &'static AdminCommand, request: HttpRequest) -> Result<HttpResponse, AdminError> {
         let context = &self.context;
-        match command.needs {
-            Precondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
-            Precondition::WhitelistedWord(word) => access::word(context, &request, command.name, word)?,
-            Precondition::Nothing | Precondition::Serving => {}
+        match command.precondition {
+            CommandPrecondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
+            CommandPrecondition::WhitelistedWord(word) => {
+                access::require_whitelisted_or_super_user(context, &request, command.name, word)?;
+            }
+            CommandPrecondition::Nothing | CommandPrecondition::Serving => {}
         }
-        if matches!(command.needs, Precondition::Serving | Precondition::WhitelistedWord(_)) && context.mode().is_none()
+        if matches!(command.precondition, CommandPrecondition::Serving | CommandPrecondition::WhitelistedWord(_))
+            && context.mode().is_none()
         {
-            return Err(CommandError::not_serving(StatusCode::OK));
+            return Err(AdminError::not_serving(StatusCode::OK));
         }
         let fields = match command.run {
-            CommandHandler::Fields(run) => blocking(context, run).await?,
-            CommandHandler::List(run) => {
-                let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(CommandError::failed)?;
+            AdminHandler::Fields(run) => blocking(context, run).await?,
+            AdminHandler::List(run) => {
+                let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(AdminError::failed)?;
                 let list = move |context: &ServerContext| {
-                    Ok(ListingBody { json: output::json(command.name, &run(context)?, None), _permit: permit })
+                    Ok(ListResponseBody { json: output::json(command.name, &run(context)?, None), _permit: permit })
                 };
                 return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }
-            CommandHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
-            CommandHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
-            CommandHandler::Restore => return restore::handle(context, &self.transfers, request).await,
+            AdminHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
+            AdminHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
+            AdminHandler::Restore => return restore::handle(context, &self.transfers, request).await,
         };
         Ok(output::success(command.name, &fields))
     }
 
-    fn index(&self) -> Response {
+    fn index(&self) -> HttpResponse {
         let (mut html, url) = (String::new(), &self.context.config.admin.command_url);
         for AdminCommand { name, .. } in COMMANDS {
             // Writing to a `String` cannot fail.

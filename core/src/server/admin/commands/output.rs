@@ -9,52 +9,52 @@ use serde_json::ser::{Formatter, PrettyFormatter};
 use serde_json::{Serializer, Value, json};
 
 use crate::server::ServerContext;
-use crate::server::admin::response::{Response, response};
+use crate::server::admin::response::{HttpResponse, response};
 
 pub(super) const JSON: &str = "application/json";
 
 /// A command's result: a JSON object with the response fields other than `command` and `error`.
-pub(super) type CommandResult = Result<Value, CommandError>;
+pub(super) type AdminResult = Result<Value, AdminError>;
 
 /// A failed command, reported in the `error` field. ZooKeeper sends most errors with status 200.
-pub(super) struct CommandError {
+pub(super) struct AdminError {
     pub(super) status: StatusCode,
     pub(super) error: String,
 }
 
-impl CommandError {
+impl AdminError {
     pub(super) fn new(status: StatusCode, error: impl Into<String>) -> Self {
-        CommandError { status, error: error.into() }
+        AdminError { status, error: error.into() }
     }
 
     pub(super) fn not_serving(status: StatusCode) -> Self {
-        CommandError::new(status, "This ZooKeeper instance is not currently serving requests")
+        AdminError::new(status, "This ZooKeeper instance is not currently serving requests")
     }
 
     pub(super) fn busy() -> Self {
-        CommandError::new(StatusCode::SERVICE_UNAVAILABLE, "the server is too busy to answer; try again")
+        AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "the server is too busy to answer; try again")
     }
 
     pub(super) fn failed(error: impl std::fmt::Display) -> Self {
-        CommandError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        AdminError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
 
-    pub(super) fn response(&self, command: &str) -> Response {
+    pub(super) fn response(&self, command: &str) -> HttpResponse {
         response(self.status, JSON, json(command, &json!({}), Some(&self.error)))
     }
 }
 
-pub(super) fn success(command: &str, fields: &Value) -> Response {
+pub(super) fn success(command: &str, fields: &Value) -> HttpResponse {
     response(StatusCode::OK, JSON, json(command, fields, None))
 }
 
 /// Runs `work` on the blocking pool. The work continues if the client disconnects, and shutdown waits for it.
 pub(super) async fn blocking<T: Send + 'static>(
     context: &Arc<ServerContext>,
-    work: impl FnOnce(&ServerContext) -> Result<T, CommandError> + Send + 'static,
-) -> Result<T, CommandError> {
+    work: impl FnOnce(&ServerContext) -> Result<T, AdminError> + Send + 'static,
+) -> Result<T, AdminError> {
     let shared = Arc::clone(context);
-    context.tasks.spawn_blocking(move || work(&shared)).await.map_err(CommandError::failed)?
+    context.tasks.spawn_blocking(move || work(&shared)).await.map_err(AdminError::failed)?
 }
 
 /// Blocks on `future`. Call only from inside [`blocking`].
@@ -72,23 +72,23 @@ pub(super) fn merged(mut first: Value, second: Value) -> Value {
 
 pub(super) fn json(command: &str, fields: &Value, error: Option<&str>) -> Vec<u8> {
     #[derive(Serialize)]
-    struct Envelope<'a> {
+    struct JsonEnvelope<'a> {
         #[serde(flatten)]
         fields: &'a Value,
         command: &'a str,
         error: Option<&'a str>,
     }
-    let mut json = Serializer::with_formatter(Vec::new(), ZooKeeperFormatter::default());
-    let written = Envelope { fields, command, error }.serialize(&mut json);
+    let mut json = Serializer::with_formatter(Vec::new(), ZooKeeperJsonFormatter::default());
+    let written = JsonEnvelope { fields, command, error }.serialize(&mut json);
     debug_assert!(written.is_ok(), "the fields are a JSON object, and writing to a Vec cannot fail");
     json.into_inner()
 }
 
 /// JSON formatter that reproduces ZooKeeper's whitespace, because health probes grep for `"error" : null`.
 #[derive(Default)]
-struct ZooKeeperFormatter(PrettyFormatter<'static>);
+struct ZooKeeperJsonFormatter(PrettyFormatter<'static>);
 
-impl Formatter for ZooKeeperFormatter {
+impl Formatter for ZooKeeperJsonFormatter {
     fn begin_array_value<W: ?Sized + Write>(&mut self, out: &mut W, first: bool) -> io::Result<()> {
         out.write_all(if first { b" " } else { b", " })
     }

@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::output::{CommandError, CommandResult, block_on, merged};
+use super::output::{AdminError, AdminResult, block_on, merged};
 use crate::server::admin::replica_query;
 use crate::server::config::directories::disk;
 use crate::server::monitor::four_letter::environment::{self, directory_size};
@@ -16,8 +16,8 @@ use crate::server::{ServerContext, VERSION};
 use crate::storage;
 use crate::wire::txn::DIGEST_VERSION;
 
-pub(super) fn ruok(context: &ServerContext) -> CommandResult {
-    context.mode().map(|_| json!({})).ok_or_else(|| CommandError::not_serving(StatusCode::SERVICE_UNAVAILABLE))
+pub(super) fn ruok(context: &ServerContext) -> AdminResult {
+    context.mode().map(|_| json!({})).ok_or_else(|| AdminError::not_serving(StatusCode::SERVICE_UNAVAILABLE))
 }
 
 pub(super) fn is_read_only(context: &ServerContext) -> Value {
@@ -40,12 +40,12 @@ pub(super) fn configuration(context: &ServerContext) -> Value {
 }
 
 pub(super) fn initial_configuration(context: &ServerContext) -> Value {
-    let settings = context.config.admin.settings_shown.iter();
+    let settings = context.config.admin.displayed_settings.iter();
     json!({ "initial_configuration": settings.flat_map(|(key, value)| [key, "=", value, "\n"]).collect::<String>() })
 }
 
 pub(super) fn system_properties(context: &ServerContext) -> Value {
-    let settings = context.config.admin.settings_shown.iter();
+    let settings = context.config.admin.displayed_settings.iter();
     merged(settings.map(|(key, value)| (format!("zookeeper.{key}"), value.as_str())).collect(), environment())
 }
 
@@ -57,8 +57,8 @@ pub(super) fn dirs(context: &ServerContext) -> Value {
     json!({ "datadir_size": directory_size(&context.snapshot_dir), "logdir_size": directory_size(&context.log_dir) })
 }
 
-pub(super) fn last_snapshot(context: &ServerContext) -> CommandResult {
-    let newest = storage::snapshot_files(disk().as_ref(), &context.snapshot_dir).map_err(CommandError::failed)?.pop();
+pub(super) fn last_snapshot(context: &ServerContext) -> AdminResult {
+    let newest = storage::snapshot_files(disk().as_ref(), &context.snapshot_dir).map_err(AdminError::failed)?.pop();
     let written =
         newest.as_ref().and_then(|file| file.path.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
     let zxid = newest.map_or(-1, |file| file.zxid.0);
@@ -76,10 +76,11 @@ pub(super) fn trace_mask(context: &ServerContext) -> Value {
     json!({ "tracemask": context.trace_mask.load(Ordering::Relaxed) })
 }
 
-pub(super) fn set_trace_mask(context: &ServerContext, mask: Option<String>) -> CommandResult {
-    const NEEDED: &str = "setTraceMask requires long traceMask argument";
-    let mask = mask.ok_or_else(|| CommandError::new(StatusCode::OK, NEEDED))?;
-    let mask = mask.parse().map_err(|_| CommandError::new(StatusCode::OK, format!("{NEEDED}, got {mask}")))?;
+pub(super) fn set_trace_mask(context: &ServerContext, mask: Option<String>) -> AdminResult {
+    const MISSING_MASK_ERROR: &str = "setTraceMask requires long traceMask argument";
+    let mask = mask.ok_or_else(|| AdminError::new(StatusCode::OK, MISSING_MASK_ERROR))?;
+    let mask =
+        mask.parse().map_err(|_| AdminError::new(StatusCode::OK, format!("{MISSING_MASK_ERROR}, got {mask}")))?;
     context.trace_mask.store(mask, Ordering::Relaxed);
     Ok(trace_mask(context))
 }

@@ -15,13 +15,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::access;
-use super::output::{CommandError, blocking, success};
-use super::transfers::{ScratchDir, TransferGuard, TransferLock, failed_at, parameter};
+use super::output::{AdminError, blocking, success};
+use super::transfers::{BackupTransferGuard, BackupTransferLock, ScratchDir, failed_at, parameter};
 use crate::server::admin::request::HttpRequest;
-use crate::server::admin::response::{Response, ResponseBody, response};
+use crate::server::admin::response::{HttpResponse, ResponseBody, response};
 use crate::server::config::directories::disk;
 use crate::server::disk::recover::recover_options;
-use crate::server::{Role, ServerContext};
+use crate::server::{ServerContext, ZabRole};
 use crate::storage::{self, Backup};
 use crate::wire::ErrorCode;
 
@@ -31,12 +31,12 @@ const LOG_CATCH_UP_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
-    transfers: &TransferLock,
+    transfers: &BackupTransferLock,
     request: &HttpRequest,
-) -> Result<Response, CommandError> {
+) -> Result<HttpResponse, AdminError> {
     let caller = access::require_super_user(context, request, "snapshot")?;
     if !context.config.admin.snapshot_enabled {
-        return Err(CommandError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.snapshot.enabled=false"));
+        return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.snapshot.enabled=false"));
     }
     let is_streamed = parameter(request, "streaming", true)?;
     require_leader(context)?;
@@ -54,14 +54,17 @@ pub(super) async fn handle(
 }
 
 /// Fails if this member has no leader, because its tree may then contain uncommitted transactions.
-fn require_leader(context: &ServerContext) -> Result<(), CommandError> {
+fn require_leader(context: &ServerContext) -> Result<(), AdminError> {
     match *context.roles.borrow() {
-        Role::Looking => Err(CommandError::not_serving(StatusCode::SERVICE_UNAVAILABLE)),
+        ZabRole::Looking => Err(AdminError::not_serving(StatusCode::SERVICE_UNAVAILABLE)),
         _ => Ok(()),
     }
 }
 
-fn lock_and_rate_limit(context: &ServerContext, transfers: &TransferLock) -> Result<TransferGuard, CommandError> {
+fn lock_and_rate_limit(
+    context: &ServerContext,
+    transfers: &BackupTransferLock,
+) -> Result<BackupTransferGuard, AdminError> {
     let guard = transfers.try_lock(context)?;
     let due_ms = guard
         .last_snapshot_ms
@@ -70,18 +73,18 @@ fn lock_and_rate_limit(context: &ServerContext, transfers: &TransferLock) -> Res
         0 => Ok(guard),
         wait_s => {
             let message = format!("the next snapshot may be taken in {wait_s} s (admin.snapshot.minIntervalSeconds)");
-            Err(CommandError::new(StatusCode::TOO_MANY_REQUESTS, message))
+            Err(AdminError::new(StatusCode::TOO_MANY_REQUESTS, message))
         }
     }
 }
 
 fn take_snapshot(
     context: &ServerContext,
-    mut guard: TransferGuard,
+    mut guard: BackupTransferGuard,
     is_streamed: bool,
-) -> Result<Response, CommandError> {
+) -> Result<HttpResponse, AdminError> {
     let scratch = ScratchDir::new(context)?;
-    let written = exact_state(context)?.write(disk().as_ref(), &scratch.0, true).map_err(CommandError::failed)?;
+    let written = exact_state(context)?.write(disk().as_ref(), &scratch.0, true).map_err(AdminError::failed)?;
     guard.last_snapshot_ms = Some(context.clock.monotonic_ms());
     tracing::info!(zxid = %written.zxid, bytes = written.bytes, "backup taken");
     let mut response = if is_streamed {
@@ -93,44 +96,45 @@ fn take_snapshot(
         response.headers_mut().insert(CONTENT_LENGTH, written.bytes.into());
         response
     } else {
-        let kept = context.snapshot_dir.join("backup");
-        scratch.keep_as(&kept)?;
-        disk().sync_dir(&context.snapshot_dir).map_err(failed_at(&kept))?;
+        let backup_dir = context.snapshot_dir.join("backup");
+        scratch.persist_as(&backup_dir)?;
+        disk().sync_dir(&context.snapshot_dir).map_err(failed_at(&backup_dir))?;
         success(
             "snapshot",
-            &json!({ "file": kept.join(written.path.file_name().unwrap_or_default()).to_string_lossy() }),
+            &json!({ "file": backup_dir.join(written.path.file_name().unwrap_or_default()).to_string_lossy() }),
         )
     };
-    let zxid = HeaderValue::try_from(written.zxid.to_string()).map_err(CommandError::failed)?;
+    let zxid = HeaderValue::try_from(written.zxid.to_string()).map_err(AdminError::failed)?;
     response.headers_mut().insert("last_zxid", zxid);
     response.headers_mut().insert("snapshot_size", written.bytes.into());
     Ok(response)
 }
 
-fn exact_state(context: &ServerContext) -> Result<Backup, CommandError> {
-    let mut served = None;
+fn exact_state(context: &ServerContext) -> Result<Backup, AdminError> {
+    let mut live_state = None;
     let target_zxid = || {
         let tree = context.shared.tree();
         let (zxid, digest) = (tree.last_zxid(), tree.digest());
         drop(tree);
-        served = Some((zxid, digest));
+        live_state = Some((zxid, digest));
         context.snapshotter.wait_for_log(zxid, LOG_CATCH_UP_TIMEOUT);
         zxid
     };
     let options = recover_options(&context.config);
     let backup = storage::state_at(&disk(), &context.snapshot_dir, &context.log_dir, &options, target_zxid)
-        .map_err(CommandError::failed)?;
+        .map_err(AdminError::failed)?;
     require_leader(context)?;
-    if served != Some((backup.tree.last_zxid(), backup.tree.digest())) {
-        return Err(CommandError::failed(
-            "this member's data files do not match its in-memory tree: retry or use another member; if the error persists, run `menagerie log verify`",
+    if live_state != Some((backup.tree.last_zxid(), backup.tree.digest())) {
+        return Err(AdminError::failed(
+            "this member's data files do not match its in-memory tree: retry or use another member; if the error \
+             persists, run `menagerie log verify`",
         ));
     }
     Ok(backup)
 }
 
 /// Streams `file` to the response body until the file ends or the client disconnects.
-fn send(file: &File, bytes: u64, chunks: &mpsc::Sender<io::Result<Bytes>>, guard: TransferGuard) {
+fn send(file: &File, bytes: u64, chunks: &mpsc::Sender<io::Result<Bytes>>, guard: BackupTransferGuard) {
     let send_chunk = || {
         let mut chunk = Vec::new();
         chunks.blocking_send(file.take(CHUNK_BYTES).read_to_end(&mut chunk).map(|_| chunk.into())).is_ok()

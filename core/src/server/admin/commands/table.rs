@@ -1,34 +1,35 @@
 //! The table of admin commands and their preconditions.
 
-use super::output::CommandResult;
+use super::output::AdminResult;
 use super::{clients, ensemble, server};
 use crate::server::ServerContext;
 
 pub(super) struct AdminCommand {
     pub(super) name: &'static str,
     pub(super) aliases: &'static [&'static str],
-    pub(super) needs: Precondition,
-    pub(super) run: CommandHandler,
+    pub(super) precondition: CommandPrecondition,
+    pub(super) run: AdminHandler,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Precondition {
+pub(super) enum CommandPrecondition {
     /// No precondition, or the handler checks its own.
     Nothing,
     /// The server must be serving clients.
     Serving,
-    /// Like `Serving`, for commands that expose session ids or paths. Also requires the super user, unless this
-    /// four-letter word, which exposes the same data, is whitelisted.
+    /// The server must be serving, and the caller must be the super user, because the command exposes session ids or
+    /// paths. Any caller is accepted if this equivalent four-letter word is whitelisted and the `Host` header
+    /// names this server.
     WhitelistedWord(&'static str),
     SuperUser,
 }
 
-/// The handler of a command. The functions may block.
+/// The handler of an admin command. The `Fields` and `List` functions run on the blocking pool.
 #[derive(Clone, Copy)]
-pub(super) enum CommandHandler {
-    Fields(fn(&ServerContext) -> CommandResult),
-    /// A handler whose cost grows with the number of clients.
-    List(fn(&ServerContext) -> CommandResult),
+pub(super) enum AdminHandler {
+    Fields(fn(&ServerContext) -> AdminResult),
+    /// A handler whose cost grows with the number of clients. Only one such handler runs at a time.
+    List(fn(&ServerContext) -> AdminResult),
     SetTraceMask,
     Snapshot,
     Restore,
@@ -37,41 +38,41 @@ pub(super) enum CommandHandler {
 const fn command(
     name: &'static str,
     aliases: &'static [&'static str],
-    needs: Precondition,
-    run: CommandHandler,
+    precondition: CommandPrecondition,
+    run: AdminHandler,
 ) -> AdminCommand {
-    AdminCommand { name, aliases, needs, run }
+    AdminCommand { name, aliases, precondition, run }
 }
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[AdminCommand] = &[
-    command("configuration", &["conf", "config"], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::configuration(c)))),
-    command("connection_stat_reset", &["crst"], Precondition::Serving, CommandHandler::List(|c| Ok(clients::reset(c)))),
-    command("connections", &["cons"], Precondition::WhitelistedWord("cons"), CommandHandler::List(|c| Ok(clients::connections(c, true)))),
-    command("dirs", &[], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::dirs(c)))),
-    command("dump", &[], Precondition::WhitelistedWord("dump"), CommandHandler::List(clients::dump)),
-    command("environment", &["env", "envi"], Precondition::Nothing, CommandHandler::Fields(|_| Ok(server::environment()))),
-    command("get_trace_mask", &["gtmk"], Precondition::Nothing, CommandHandler::Fields(|c| Ok(server::trace_mask(c)))),
-    command("hash", &[], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::hash(c)))),
-    command("initial_configuration", &["icfg"], Precondition::SuperUser, CommandHandler::Fields(|c| Ok(server::initial_configuration(c)))),
-    command("is_read_only", &["isro"], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::is_read_only(c)))),
-    command("last_snapshot", &["lsnp"], Precondition::Serving, CommandHandler::Fields(server::last_snapshot)),
-    command("leader", &["lead"], Precondition::Serving, CommandHandler::Fields(ensemble::leader)),
-    command("monitor", &["mntr"], Precondition::Nothing, CommandHandler::Fields(|c| Ok(server::monitor(c)))),
+    command("configuration", &["conf", "config"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::configuration(c)))),
+    command("connection_stat_reset", &["crst"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::reset(c)))),
+    command("connections", &["cons"], CommandPrecondition::WhitelistedWord("cons"), AdminHandler::List(|c| Ok(clients::connections(c, true)))),
+    command("dirs", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::dirs(c)))),
+    command("dump", &[], CommandPrecondition::WhitelistedWord("dump"), AdminHandler::List(clients::dump)),
+    command("environment", &["env", "envi"], CommandPrecondition::Nothing, AdminHandler::Fields(|_| Ok(server::environment()))),
+    command("get_trace_mask", &["gtmk"], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(server::trace_mask(c)))),
+    command("hash", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::hash(c)))),
+    command("initial_configuration", &["icfg"], CommandPrecondition::SuperUser, AdminHandler::Fields(|c| Ok(server::initial_configuration(c)))),
+    command("is_read_only", &["isro"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::is_read_only(c)))),
+    command("last_snapshot", &["lsnp"], CommandPrecondition::Serving, AdminHandler::Fields(server::last_snapshot)),
+    command("leader", &["lead"], CommandPrecondition::Serving, AdminHandler::Fields(ensemble::leader)),
+    command("monitor", &["mntr"], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(server::monitor(c)))),
     // No per-observer statistics are kept, so there is nothing to reset.
-    command("observer_connection_stat_reset", &["orst"], Precondition::Serving, CommandHandler::Fields(|_| Ok(serde_json::json!({})))),
-    command("observers", &["obsr"], Precondition::Serving, CommandHandler::Fields(ensemble::observers)),
-    command("restore", &["rest"], Precondition::Nothing, CommandHandler::Restore),
-    command("ruok", &[], Precondition::Nothing, CommandHandler::Fields(server::ruok)),
-    command("server_stats", &["srvr"], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::server_stats(c)))),
-    command("set_trace_mask", &["stmk"], Precondition::Nothing, CommandHandler::SetTraceMask),
-    command("snapshot", &["snap"], Precondition::Nothing, CommandHandler::Snapshot),
-    command("stat_reset", &["srst"], Precondition::Serving, CommandHandler::Fields(|c| Ok(server::reset(c)))),
-    command("stats", &["stat"], Precondition::Serving, CommandHandler::List(|c| Ok(clients::stats(c)))),
-    command("system_properties", &["sysp"], Precondition::SuperUser, CommandHandler::Fields(|c| Ok(server::system_properties(c)))),
-    command("voting_view", &[], Precondition::Serving, CommandHandler::Fields(|c| Ok(ensemble::voting_view(c)))),
-    command("watch_summary", &["wchs"], Precondition::Serving, CommandHandler::List(|c| Ok(clients::watch_summary(c)))),
-    command("watches", &["wchc"], Precondition::WhitelistedWord("wchc"), CommandHandler::List(|c| Ok(clients::watches(c)))),
-    command("watches_by_path", &["wchp"], Precondition::WhitelistedWord("wchp"), CommandHandler::List(|c| Ok(clients::watches_by_path(c)))),
-    command("zabstate", &[], Precondition::Nothing, CommandHandler::Fields(|c| Ok(ensemble::zabstate(c)))),
+    command("observer_connection_stat_reset", &["orst"], CommandPrecondition::Serving, AdminHandler::Fields(|_| Ok(serde_json::json!({})))),
+    command("observers", &["obsr"], CommandPrecondition::Serving, AdminHandler::Fields(ensemble::observers)),
+    command("restore", &["rest"], CommandPrecondition::Nothing, AdminHandler::Restore),
+    command("ruok", &[], CommandPrecondition::Nothing, AdminHandler::Fields(server::ruok)),
+    command("server_stats", &["srvr"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::server_stats(c)))),
+    command("set_trace_mask", &["stmk"], CommandPrecondition::Nothing, AdminHandler::SetTraceMask),
+    command("snapshot", &["snap"], CommandPrecondition::Nothing, AdminHandler::Snapshot),
+    command("stat_reset", &["srst"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::reset(c)))),
+    command("stats", &["stat"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::stats(c)))),
+    command("system_properties", &["sysp"], CommandPrecondition::SuperUser, AdminHandler::Fields(|c| Ok(server::system_properties(c)))),
+    command("voting_view", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(ensemble::voting_view(c)))),
+    command("watch_summary", &["wchs"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::watch_summary(c)))),
+    command("watches", &["wchc"], CommandPrecondition::WhitelistedWord("wchc"), AdminHandler::List(|c| Ok(clients::watches(c)))),
+    command("watches_by_path", &["wchp"], CommandPrecondition::WhitelistedWord("wchp"), AdminHandler::List(|c| Ok(clients::watches_by_path(c)))),
+    command("zabstate", &[], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(ensemble::zabstate(c)))),
 ];

@@ -7,27 +7,26 @@ use std::{fs, io};
 use hyper::StatusCode;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::output::CommandError;
+use super::output::AdminError;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
 
 #[derive(Default)]
-pub(super) struct TransferLock(Arc<Mutex<TransferState>>);
+pub(super) struct BackupTransferLock(Arc<Mutex<BackupTransferState>>);
 
 /// State kept from one snapshot or restore to the next.
 #[derive(Default)]
-pub(super) struct TransferState {
+pub(super) struct BackupTransferState {
     /// Monotonic time, in milliseconds, at which the last snapshot finished.
     pub(super) last_snapshot_ms: Option<u64>,
 }
 
-pub(super) type TransferGuard = OwnedMutexGuard<TransferState>;
+pub(super) type BackupTransferGuard = OwnedMutexGuard<BackupTransferState>;
 
-impl TransferLock {
-    pub(super) fn try_lock(&self, context: &ServerContext) -> Result<TransferGuard, CommandError> {
+impl BackupTransferLock {
+    pub(super) fn try_lock(&self, context: &ServerContext) -> Result<BackupTransferGuard, AdminError> {
         let guard = Arc::clone(&self.0).try_lock_owned().ok().filter(|_| !context.is_restored());
-        guard
-            .ok_or_else(|| CommandError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
+        guard.ok_or_else(|| AdminError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
     }
 }
 
@@ -35,22 +34,22 @@ impl TransferLock {
 pub(super) struct ScratchDir(pub(super) PathBuf);
 
 impl ScratchDir {
-    /// Creates an empty directory. Blocks.
-    pub(super) fn new(context: &ServerContext) -> Result<Self, CommandError> {
+    /// Creates the empty scratch directory, removing any leftover one. Blocks on file I/O.
+    pub(super) fn new(context: &ServerContext) -> Result<Self, AdminError> {
         let dir = context.snapshot_dir.join("transfer");
         remove(&dir).and_then(|()| fs::create_dir(&dir)).map_err(failed_at(&dir))?;
         Ok(ScratchDir(dir))
     }
 
     /// Renames the directory to `dir`, replacing any existing one.
-    pub(super) fn keep_as(self, dir: &Path) -> Result<(), CommandError> {
+    pub(super) fn persist_as(self, dir: &Path) -> Result<(), AdminError> {
         remove(dir).and_then(|()| fs::rename(&self.0, dir)).map_err(failed_at(dir))
     }
 }
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        // The next transfer retries the removal and reports the error.
+        // If the removal fails, the next transfer retries it and reports the error.
         let _ = remove(&self.0);
     }
 }
@@ -59,8 +58,8 @@ fn remove(dir: &Path) -> io::Result<()> {
     if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
 }
 
-pub(super) fn failed_at(path: &Path) -> impl Fn(io::Error) -> CommandError {
-    |error| CommandError::failed(format_args!("{}: {error}", path.display()))
+pub(super) fn failed_at(path: &Path) -> impl Fn(io::Error) -> AdminError {
+    |error| AdminError::failed(format_args!("{}: {error}", path.display()))
 }
 
 /// Parses the query parameter `name`, or returns `default` if it is absent.
@@ -68,7 +67,7 @@ pub(super) fn parameter<T: std::str::FromStr<Err: std::fmt::Display>>(
     request: &HttpRequest,
     name: &str,
     default: T,
-) -> Result<T, CommandError> {
+) -> Result<T, AdminError> {
     let parsed = request.query(name).map_or(Ok(default), |text| text.to_ascii_lowercase().parse());
-    parsed.map_err(|error| CommandError::new(StatusCode::BAD_REQUEST, format!("{name}: {error}")))
+    parsed.map_err(|error| AdminError::new(StatusCode::BAD_REQUEST, format!("{name}: {error}")))
 }

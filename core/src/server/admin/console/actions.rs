@@ -11,91 +11,91 @@ use super::pages::redirect;
 use super::params::{RequestParams, check_path, link};
 use super::write::write;
 use crate::inspect::acl;
-use crate::server::admin::response::Response;
+use crate::server::admin::response::HttpResponse;
 use crate::server::telemetry::audit::{self, AuditRecord};
 use crate::state::auth;
 use crate::wire::jute::Encode;
-use crate::wire::proto::{CreateRequest, PathVersion, SetAclRequest, SetDataRequest};
+use crate::wire::proto::{CreateRequest, PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, path};
 
-pub(super) async fn handle_form(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
-    match &*visit.page {
-        "login" => log_in(visit),
+pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
+    match &*request.page {
+        "login" => log_in(request),
         "logout" => {
-            if let Some(login) = &visit.login {
-                visit.check_token()?;
-                visit.console.logins.close(login);
+            if let Some(login) = &request.login {
+                request.check_token()?;
+                request.console.logins.close(login);
             }
-            Ok(with_cookie(visit, "; Max-Age=0", redirect("/console/")))
+            Ok(with_cookie(request, "; Max-Age=0", redirect("/console/")))
         }
         _ => {
-            visit.check_writable()?;
-            visit.check_token()?;
-            let next_path = apply_change(visit).await?;
+            request.check_writable()?;
+            request.check_token()?;
+            let next_path = apply_change(request).await?;
             Ok(redirect(&link("tree", &[("path", &next_path)])))
         }
     }
 }
 
-fn log_in(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
-    let (context, from) = (&visit.context, visit.peer.address.ip());
-    let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| visit.params.text(name));
-    let user = visit.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
-    let identities = authenticate(visit, scheme, user, password);
+fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
+    let (context, remote_ip) = (&request.context, request.peer.address.ip());
+    let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| request.params.text(name));
+    let user = request.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
+    let identities = authenticate(request, scheme, user, password);
     let result = if identities.is_some() {
         audit::AuditOutcome::Success
     } else {
         audit::AuditOutcome::Failure(ErrorCode::AuthFailed)
     };
     context.audit.log(|| {
-        AuditRecord::for_client(0, identities.as_deref().unwrap_or_default(), from, "login", result)
+        AuditRecord::for_client(0, identities.as_deref().unwrap_or_default(), remote_ip, "login", result)
             .identity(scheme, user)
     });
     context.metrics.auth_failed.add(u64::from(identities.is_none()));
-    let login = visit.console.logins.open(
+    let login = request.console.logins.open(
         identities.ok_or(ConsoleError::BadCredentials)?,
-        from,
+        remote_ip,
         context.clock.monotonic_ms(),
     )?;
-    if let Some(earlier) = &visit.login {
-        visit.console.logins.close(earlier);
+    if let Some(earlier) = &request.login {
+        request.console.logins.close(earlier);
     }
-    Ok(with_cookie(visit, &login.cookie, redirect(if next.starts_with("/console/") { next } else { "/console/" })))
+    Ok(with_cookie(request, &login.cookie, redirect(if next.starts_with("/console/") { next } else { "/console/" })))
 }
 
 /// Returns the identities that a ZooKeeper client would get for these credentials, or `None` if they are rejected.
-fn authenticate(visit: &ConsoleRequest, scheme: &str, user: &str, password: &str) -> Option<Vec<Id>> {
+fn authenticate(request: &ConsoleRequest, scheme: &str, user: &str, password: &str) -> Option<Vec<Id>> {
     match scheme {
         "digest" if !user.is_empty() => {
-            auth::authenticate(&visit.context.auth, scheme, Some(format!("{user}:{password}").as_bytes()), "")
+            auth::authenticate(&request.context.auth, scheme, Some(format!("{user}:{password}").as_bytes()), "")
         }
         "sasl" => {
             let config =
-                visit.context.config.sasl.as_ref().filter(|sasl| sasl.users.accepts(user, password.as_bytes()))?;
+                request.context.config.sasl.as_ref().filter(|sasl| sasl.users.accepts(user, password.as_bytes()))?;
             let as_super = config.super_users.contains(user).then(|| Id::new("super", ""));
             Some([Id::new("sasl", user)].into_iter().chain(as_super).collect())
         }
-        // The login stores no identity: it is taken from the certificate on every request.
-        "x509" if !visit.peer.ids.is_empty() => Some(Vec::new()),
+        // An `x509` login stores no identity, because each request takes the identity from the client certificate.
+        "x509" if !request.peer.ids.is_empty() => Some(Vec::new()),
         _ => None,
     }
 }
 
-fn with_cookie(visit: &ConsoleRequest, value: &str, mut response: Response) -> Response {
-    let secure = if visit.is_https { "; Secure" } else { "" };
-    let cookie = format!("{}={value}; Path=/console; HttpOnly; SameSite=Strict{secure}", visit.cookie_name);
+fn with_cookie(request: &ConsoleRequest, value: &str, mut response: HttpResponse) -> HttpResponse {
+    let secure = if request.is_https { "; Secure" } else { "" };
+    let cookie = format!("{}={value}; Path=/console; HttpOnly; SameSite=Strict{secure}", request.cookie_name);
     response.headers_mut().extend(HeaderValue::try_from(cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
     response
 }
 
-/// Applies the submitted change and returns the path of the znode to show next.
-async fn apply_change(visit: &ConsoleRequest) -> Result<String, ConsoleError> {
-    let params = &visit.params;
+/// Applies the znode change in the submitted form. Returns the path of the znode to show next.
+async fn apply_change(request: &ConsoleRequest) -> Result<String, ConsoleError> {
+    let params = &request.params;
     let path = params.path()?.to_owned();
     let version = || {
         params.text("version").parse().map_err(|_| ConsoleError::Invalid("The form has no version field.".to_owned()))
     };
-    let (next_path, op, body) = match &*visit.page {
+    let (next_path, op, body) = match &*request.page {
         "edit" => (
             path.clone(),
             OpCode::SetData,
@@ -106,9 +106,11 @@ async fn apply_change(visit: &ConsoleRequest) -> Result<String, ConsoleError> {
             OpCode::SetAcl,
             SetAclRequest { path, acl: parse_acl(params)?, version: version()? }.to_bytes(),
         ),
-        "delete" => {
-            (path::parent(&path).to_owned(), OpCode::Delete, PathVersion { path, version: version()? }.to_bytes())
-        }
+        "delete" => (
+            path::parent(&path).to_owned(),
+            OpCode::Delete,
+            PathVersionRequest { path, version: version()? }.to_bytes(),
+        ),
         "create" => {
             let (path, flags) = (path::join(&path, params.text("name")), CreateMode::Persistent.flags());
             check_path(&path)?;
@@ -120,19 +122,19 @@ async fn apply_change(visit: &ConsoleRequest) -> Result<String, ConsoleError> {
         }
         _ => return Err(ConsoleError::NotFound("such form".to_owned())),
     };
-    write(visit, op, body).await.map(|()| next_path)
+    write(request, op, body).await.map(|()| next_path)
 }
 
 fn data(params: &RequestParams) -> Result<Bytes, ConsoleError> {
-    let typed = params.text("data");
+    let input = params.text("data");
     if params.text("encoding") == "base64" {
-        let decoded = STANDARD.decode(typed.split_whitespace().collect::<String>());
+        let decoded = STANDARD.decode(input.split_whitespace().collect::<String>());
         return decoded
             .map(Bytes::from)
             .map_err(|error| ConsoleError::Invalid(format!("The data is not valid Base64: {error}")));
     }
     // Browsers submit line breaks as CRLF.
-    Ok(typed.replace("\r\n", "\n").into())
+    Ok(input.replace("\r\n", "\n").into())
 }
 
 /// Parses the ACL field. Entries are separated by line breaks, because certificate subjects contain commas.

@@ -35,7 +35,7 @@ pub(super) struct ChildPage {
 
 /// Returns one page of the children whose names contain `filter`.
 pub(super) fn page(
-    visit: &ConsoleRequest,
+    request: &ConsoleRequest,
     path: &str,
     filter: &str,
     anchor: PageAnchor<'_>,
@@ -43,7 +43,7 @@ pub(super) fn page(
     let is_forward = matches!(anchor, PageAnchor::After(_));
     let nearest = |a: &str, b: &str| if is_forward { a.cmp(b) } else { b.cmp(a) };
     let (mut listing, mut beyond) = (ChildPage::default(), 0);
-    for_each_batch(visit, path, |mut names| {
+    for_each_batch(request, path, |mut names| {
         names.retain(|name| name.contains(filter));
         listing.matching += names.len();
         if let PageAnchor::After(from) | PageAnchor::Before(from) = anchor {
@@ -64,46 +64,46 @@ pub(super) fn page(
     Ok(listing)
 }
 
-/// Passes the child names to `take` in batches, from last to first.
+/// Passes the child names of `path` to `on_batch` in batches, from last to first.
 ///
 /// A deletion moves the last child into the freed slot, so a child that exists throughout is never missed, but may be
 /// reported twice.
 fn for_each_batch(
-    visit: &ConsoleRequest,
+    request: &ConsoleRequest,
     path: &str,
-    mut take: impl FnMut(Vec<&str>) -> Result<(), ConsoleError>,
+    mut on_batch: impl FnMut(Vec<&str>) -> Result<(), ConsoleError>,
 ) -> Result<(), ConsoleError> {
     let mut end = usize::MAX;
     while end > 0 {
-        end = visit.read(path, |node| {
+        end = request.read(path, |node| {
             let end = end.min(node.child_count());
             let start = end.saturating_sub(BATCH_SIZE);
-            take(node.children_from(start).take(end - start).collect()).map(|()| start)
+            on_batch(node.children_from(start).take(end - start).collect()).map(|()| start)
         })??;
     }
     Ok(())
 }
 
 /// A view of the tree restricted to znodes that the user may read, for inspecting one recipe.
-pub(super) struct ReadableTree<'a> {
-    pub(super) visit: &'a ConsoleRequest,
+pub(super) struct AclFilteredTree<'a> {
+    pub(super) request: &'a ConsoleRequest,
     /// Remaining memory budget for names, paths and data, in bytes.
     pub(super) budget: Cell<usize>,
 }
 
-impl ReadableTree<'_> {
+impl AclFilteredTree<'_> {
     fn spend(&self, bytes: usize) -> Result<(), ConsoleError> {
         self.budget.set(self.budget.get().checked_sub(bytes).ok_or(ConsoleError::TooManyZnodes)?);
         Ok(())
     }
 }
 
-impl ZnodeSource for ReadableTree<'_> {
+impl ZnodeSource for AclFilteredTree<'_> {
     type Error = ConsoleError;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, ConsoleError> {
         let mut all = Vec::new();
-        ignore_missing(for_each_batch(self.visit, path, |names| {
+        ignore_missing(for_each_batch(self.request, path, |names| {
             self.spend(names.iter().map(|name| 2 * (size_of::<String>() + name.len()) + path.len()).sum())?;
             all.extend(names.into_iter().map(str::to_owned));
             Ok(())
@@ -115,7 +115,7 @@ impl ZnodeSource for ReadableTree<'_> {
 
     async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, ConsoleError> {
         let one = |path: &String| {
-            let read = ignore_missing(self.visit.read(path, |node| {
+            let read = ignore_missing(self.request.read(path, |node| {
                 let data = node.data().unwrap_or_default();
                 (Bytes::copy_from_slice(&data[..data.len().min(MAX_DATA_BYTES)]), node.stat())
             }))?;

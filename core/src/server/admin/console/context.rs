@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Console;
+use super::WebConsole;
 use super::error::ConsoleError;
 use super::logins::ConsoleLogin;
 use super::params::{MAX_PATH_BYTES, RequestParams};
@@ -16,7 +16,7 @@ use crate::wire::{Acl, Id, Perms, path};
 const MAX_LISTED_DEPTH: usize = 64;
 
 pub(super) struct ConsoleRequest {
-    pub(super) console: Arc<Console>,
+    pub(super) console: Arc<WebConsole>,
     pub(super) context: Arc<ServerContext>,
     pub(super) peer: Arc<HttpPeer>,
     /// The part of the URL path after `/console/`.
@@ -37,7 +37,7 @@ pub(super) struct ConsoleRequest {
 }
 
 impl ConsoleRequest {
-    pub(super) fn new(console: &Arc<Console>, request: &HttpRequest, page: &str) -> Self {
+    pub(super) fn new(console: &Arc<WebConsole>, request: &HttpRequest, page: &str) -> Self {
         let (now, peer) = (console.context.clock.now(), Arc::clone(&request.peer));
         let port = request.header("host").and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
         let cookie_name = format!("menagerie-{}", port.unwrap_or(0));
@@ -82,19 +82,19 @@ impl ConsoleRequest {
 
     /// Checks that the request carries the CSRF token of the current login.
     pub(super) fn check_token(&self) -> Result<(), ConsoleError> {
-        let is_right = self.login.as_ref().is_some_and(|login| login.has_token(self.params.text("token")));
-        if is_right { Ok(()) } else { Err(ConsoleError::CsrfCheckFailed) }
+        let is_valid = self.login.as_ref().is_some_and(|login| login.has_token(self.params.text("token")));
+        if is_valid { Ok(()) } else { Err(ConsoleError::CsrfCheckFailed) }
     }
 
     pub(super) fn is_super(&self) -> bool {
         self.ids.iter().any(|id| id.scheme == "super")
     }
 
-    /// Checks that the user may see the data listed by the four-letter word `word`. Session ids are restricted, because
-    /// knowing one is enough to resume the session.
+    /// Checks that the user may see the data of the four-letter word `word`: the word must be whitelisted, or the user
+    /// must be the super user. Session ids are restricted, because knowing one is enough to resume the session.
     pub(super) fn check_whitelisted(&self, word: &'static str) -> Result<(), ConsoleError> {
-        let may = self.is_super() || self.context.config.four_letter_words.allows(word);
-        if may { Ok(()) } else { Err(ConsoleError::NotWhitelisted(word)) }
+        let is_allowed = self.is_super() || self.context.config.four_letter_words.allows(word);
+        if is_allowed { Ok(()) } else { Err(ConsoleError::NotWhitelisted(word)) }
     }
 
     pub(super) fn permits(&self, acl: &[Acl], needed: Perms) -> bool {
@@ -108,7 +108,8 @@ impl ConsoleRequest {
         if self.permits(node.acl(), Perms::READ) { Ok(f(node)) } else { Err(ConsoleError::Unreadable(path.to_owned())) }
     }
 
-    /// Returns true if a list may show `path`, meaning that the user could reach and read it by descending from `top`.
+    /// Returns true if a list may show `path`: the user could reach and read it by descending from `top`, and the path
+    /// is within the length and depth limits.
     pub(super) fn is_reachable(&self, top: &str, path: &str) -> bool {
         let is_below =
             top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

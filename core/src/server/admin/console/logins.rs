@@ -19,7 +19,7 @@ pub(super) struct ConsoleLogin {
     pub(super) cookie: String,
     /// CSRF token, included in every form rendered for this login.
     pub(super) token: String,
-    from: IpAddr,
+    remote_ip: IpAddr,
     expires_ms: u64,
 }
 
@@ -29,17 +29,22 @@ impl ConsoleLogin {
     }
 }
 
-/// All active logins, oldest first.
+/// The stored console logins, oldest first. An expired login stays until it is evicted, but `find` ignores it.
 #[derive(Default)]
 pub(super) struct ConsoleLogins(Mutex<Vec<Arc<ConsoleLogin>>>);
 
 impl ConsoleLogins {
-    pub(super) fn open(&self, ids: Vec<Id>, from: IpAddr, now_ms: u64) -> Result<Arc<ConsoleLogin>, ConsoleError> {
+    pub(super) fn open(&self, ids: Vec<Id>, remote_ip: IpAddr, now_ms: u64) -> Result<Arc<ConsoleLogin>, ConsoleError> {
         let secret = || nonce().map_err(|_| ConsoleError::RngFailed);
-        let login =
-            Arc::new(ConsoleLogin { ids, cookie: secret()?, token: secret()?, from, expires_ms: now_ms + LIFETIME_MS });
+        let login = Arc::new(ConsoleLogin {
+            ids,
+            cookie: secret()?,
+            token: secret()?,
+            remote_ip,
+            expires_ms: now_ms + LIFETIME_MS,
+        });
         let mut all = self.lock();
-        let same_ip: Vec<usize> = (0..all.len()).filter(|at| all[*at].from == from).collect();
+        let same_ip: Vec<usize> = (0..all.len()).filter(|at| all[*at].remote_ip == remote_ip).collect();
         if same_ip.len() >= MAX_LOGINS_PER_IP {
             all.remove(same_ip[0]);
         } else if all.len() >= MAX_LOGINS {

@@ -29,7 +29,7 @@ use hyper::{Method, StatusCode};
 use tokio::sync::Semaphore;
 
 use super::request::HttpRequest;
-use super::response::{Response, method_not_allowed, response, text};
+use super::response::{HttpResponse, method_not_allowed, response, text};
 use crate::server::ServerContext;
 use params::RequestParams;
 
@@ -39,7 +39,7 @@ const MAX_CONCURRENCY: usize = 2;
 const MAX_SHORT_FORM_BYTES: usize = 16 << 10;
 
 /// Console state shared by all requests to one server.
-pub(super) struct Console {
+pub(super) struct WebConsole {
     context: Arc<ServerContext>,
     logins: logins::ConsoleLogins,
     scans: scan::TreeScanCache,
@@ -47,19 +47,19 @@ pub(super) struct Console {
     rendering: Arc<Semaphore>,
     writing: Arc<Semaphore>,
     /// Number of sessions opened for writes so far. Used to assign connection ids.
-    sessions: AtomicU64,
+    write_session_count: AtomicU64,
 }
 
-impl Console {
+impl WebConsole {
     pub(super) fn new(context: &Arc<ServerContext>) -> Arc<Self> {
-        Arc::new(Console {
+        Arc::new(WebConsole {
             context: Arc::clone(context),
             logins: logins::ConsoleLogins::default(),
             scans: scan::TreeScanCache::default(),
             members: members::MemberQueryCache::default(),
             rendering: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             writing: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
-            sessions: AtomicU64::new(0),
+            write_session_count: AtomicU64::new(0),
         })
     }
 
@@ -68,17 +68,17 @@ impl Console {
         self.context.config.admin.console.enabled && (matches!(path, "/" | "/console") || path.starts_with("/console/"))
     }
 
-    pub(super) async fn handle(self: &Arc<Self>, request: HttpRequest) -> Response {
+    pub(super) async fn handle(self: &Arc<Self>, request: HttpRequest) -> HttpResponse {
         let answer = self.route(request).await;
-        security::add_security_headers(answer.unwrap_or_else(|problem| text(problem.status(), format!("{problem}\n"))))
+        security::add_security_headers(answer.unwrap_or_else(|error| text(error.status(), format!("{error}\n"))))
     }
 
-    async fn route(self: &Arc<Self>, request: HttpRequest) -> Result<Response, ConsoleError> {
+    async fn route(self: &Arc<Self>, request: HttpRequest) -> Result<HttpResponse, ConsoleError> {
         security::check_host(&self.context, &request)?;
         let Some(page) = request.path().strip_prefix("/console/") else { return Ok(pages::redirect("/console/")) };
-        let visit = ConsoleRequest::new(self, &request, page);
+        let console_request = ConsoleRequest::new(self, &request, page);
         if request.head.method == Method::POST {
-            return self.post(visit, request).await;
+            return self.post(console_request, request).await;
         }
         if !request.is_get() {
             return Ok(method_not_allowed("GET, HEAD, POST"));
@@ -87,7 +87,7 @@ impl Console {
             "console.css" => ("text/css; charset=utf-8", include_str!("assets/console.css")),
             "console.js" => ("text/javascript; charset=utf-8", include_str!("assets/console.js")),
             "icon.svg" => ("image/svg+xml", include_str!("assets/icon.svg")),
-            _ => return self.render(visit, None).await,
+            _ => return self.render(console_request, None).await,
         };
         Ok(response(StatusCode::OK, content_type, asset))
     }
@@ -95,37 +95,41 @@ impl Console {
     /// Handles a submitted form. A rejected form is rendered again with the user's input and the error.
     async fn post(
         self: &Arc<Self>,
-        mut visit: ConsoleRequest,
+        mut console_request: ConsoleRequest,
         mut request: HttpRequest,
-    ) -> Result<Response, ConsoleError> {
+    ) -> Result<HttpResponse, ConsoleError> {
         security::check_origin(&request)?;
-        let has_data = matches!(&*visit.page, "edit" | "create" | "acl" | "delete");
-        let permit = if has_data && visit.check_writable().is_ok() {
+        let has_data = matches!(&*console_request.page, "edit" | "create" | "acl" | "delete");
+        let permit = if has_data && console_request.check_writable().is_ok() {
             Some(Arc::clone(&self.writing).acquire_owned().await.map_err(|_| ConsoleError::Stopping)?)
         } else {
             None
         };
         // Percent-encoding takes up to three bytes per data byte.
         let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
-        visit.params =
+        console_request.params =
             RequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
         // Spawned so that the write is audited and its session closed even if the browser disconnects.
         let task = self.context.tasks.spawn(async move {
-            let done = actions::handle_form(&visit).await;
-            (visit, done, permit)
+            let done = actions::handle_form(&console_request).await;
+            (console_request, done, permit)
         });
         match task.await.map_err(|_| ConsoleError::Stopping)? {
             (_, Ok(response), _) => Ok(response),
-            (visit, Err(problem), _permit) => self.render(visit, Some(problem)).await,
+            (console_request, Err(error), _permit) => self.render(console_request, Some(error)).await,
         }
     }
 
     /// Renders a page on the blocking pool, away from the threads that serve clients.
-    async fn render(&self, visit: ConsoleRequest, refused: Option<ConsoleError>) -> Result<Response, ConsoleError> {
+    async fn render(
+        &self,
+        console_request: ConsoleRequest,
+        form_error: Option<ConsoleError>,
+    ) -> Result<HttpResponse, ConsoleError> {
         let permit = Arc::clone(&self.rendering).acquire_owned().await.map_err(|_| ConsoleError::Stopping)?;
         let rendering = self.context.tasks.spawn_blocking(move || {
             let _permit = permit;
-            pages::render(&visit, refused.as_ref())
+            pages::render(&console_request, form_error.as_ref())
         });
         rendering.await.map_err(|_| ConsoleError::Stopping)
     }

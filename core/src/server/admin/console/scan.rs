@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
-use crate::inspect::recipes::{ChildZnode, Framework, Recipe, detect_by_contents, detect_by_names};
+use crate::inspect::recipes::{ChildZnode, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names};
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotProgress};
 use crate::wire::path;
@@ -25,27 +25,27 @@ const MAX_SAMPLE_BYTES: usize = 4096;
 
 /// The latest scan and its monotonic expiry time in milliseconds.
 #[derive(Default)]
-pub(super) struct TreeScanCache(Mutex<(Arc<TreeScan>, u64)>);
+pub(super) struct TreeScanCache(Mutex<(Arc<TreeScanResult>, u64)>);
 
 #[derive(Default)]
-pub(super) struct TreeScan {
+pub(super) struct TreeScanResult {
     /// Start of the scan, in milliseconds since the Unix epoch.
     pub(super) at_ms: i64,
     /// Detected recipes by path, each with the number of znodes in its subtree.
-    pub(super) recipes: BTreeMap<String, (Recipe, u64)>,
+    pub(super) recipes: BTreeMap<String, (RecipeKind, u64)>,
     pub(super) quotas: BTreeSet<String>,
-    pub(super) by_znodes: Ranking,
-    pub(super) by_bytes: Ranking,
-    pub(super) by_children: Ranking,
+    pub(super) by_znodes: SubtreeRanking,
+    pub(super) by_bytes: SubtreeRanking,
+    pub(super) by_children: SubtreeRanking,
 }
 
 /// The largest values with their paths, in ascending order.
 #[derive(Default)]
-pub(super) struct Ranking(pub(super) BTreeSet<(u64, String)>);
+pub(super) struct SubtreeRanking(pub(super) BTreeSet<(u64, String)>);
 
 impl TreeScanCache {
     /// Returns the cached scan, or blocks to run a new one if it has expired.
-    pub(super) fn recent(&self, context: &ServerContext) -> Arc<TreeScan> {
+    pub(super) fn recent(&self, context: &ServerContext) -> Arc<TreeScanResult> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let began_ms = context.clock.monotonic_ms();
         if began_ms >= last.1 {
@@ -58,14 +58,14 @@ impl TreeScanCache {
 }
 
 /// Scans the tree. Returns `None` if a snapshot from the leader replaced the tree during the scan.
-fn walk(context: &ServerContext) -> Option<TreeScan> {
-    let mut walker = TreeScanner::default();
-    walker.scan.at_ms = context.clock.now().wall_ms;
+fn walk(context: &ServerContext) -> Option<TreeScanResult> {
+    let mut scanner = TreeScanner::default();
+    scanner.scan.at_ms = context.clock.now().wall_ms;
     let mut cursor = SnapshotCursor::new(&context.shared.tree());
     while !context.stop.is_cancelled() {
         let tree = context.shared.tree();
         let walked = cursor.next_batch(&tree, BATCH_SIZE, |visited| {
-            walker.enter(&tree, visited.path, visited.node);
+            scanner.enter(&tree, visited.path, visited.node);
             true
         });
         match walked {
@@ -74,24 +74,24 @@ fn walk(context: &ServerContext) -> Option<TreeScan> {
             SnapshotProgress::TreeReplaced => return None,
         }
     }
-    walker.leave(0);
-    Some(walker.scan)
+    scanner.leave(0);
+    Some(scanner.scan)
 }
 
 #[derive(Default)]
 struct TreeScanner {
-    scan: TreeScan,
+    scan: TreeScanResult,
     /// Path of the most recently visited znode; empty for the root.
     path: String,
     /// The unfinished subtrees: the most recently visited znode and its ancestors.
-    open: Vec<Subtree>,
+    open: Vec<SubtreeAccumulator>,
 }
 
-struct Subtree {
+struct SubtreeAccumulator {
     path_length: usize,
     znodes: u64,
     bytes: u64,
-    recipe: Option<Recipe>,
+    recipe: Option<RecipeKind>,
 }
 
 impl TreeScanner {
@@ -100,7 +100,7 @@ impl TreeScanner {
         path.clone_into(&mut self.path);
         let mut recipe = None;
         if path.len() <= MAX_PATH_BYTES {
-            self.scan.by_children.offer(node.child_count() as u64, path);
+            self.scan.by_children.insert(node.child_count() as u64, path);
             recipe = detect_recipe(tree, if path.is_empty() { "/" } else { path }, node);
             if let Some((subject, QuotaNode::Limits)) = quota::subject(path)
                 && self.scan.quotas.len() < MAX_RESULTS
@@ -111,16 +111,17 @@ impl TreeScanner {
         // A recipe's subdirectories are not reported as separate recipes.
         if let (Some(found), Some(parent)) = (recipe, self.open.last_mut()) {
             match (parent.recipe, found, path::name(path)) {
-                (Some(Recipe::Semaphore | Recipe::LockingQueue), ..) | (Some(Recipe::MasterWorker), _, "workers") => {
+                (Some(RecipeKind::Semaphore | RecipeKind::LockingQueue), ..)
+                | (Some(RecipeKind::MasterWorker), _, "workers") => {
                     recipe = None;
                 }
-                (_, Recipe::Queue(Framework::Menagerie), _) => parent.recipe = recipe.take(),
-                (_, Recipe::Queue(_), name) if name.ends_with("-locks") => recipe = None,
+                (_, RecipeKind::Queue(RecipeLibrary::Menagerie), _) => parent.recipe = recipe.take(),
+                (_, RecipeKind::Queue(_), name) if name.ends_with("-locks") => recipe = None,
                 _ => {}
             }
         }
         let bytes = (path.len() + node.data().map_or(0, <[u8]>::len)) as u64;
-        self.open.push(Subtree { path_length: path.len(), znodes: 1, bytes, recipe });
+        self.open.push(SubtreeAccumulator { path_length: path.len(), znodes: 1, bytes, recipe });
     }
 
     /// Finishes the open subtrees whose paths are at least `path_length` bytes long.
@@ -133,15 +134,15 @@ impl TreeScanner {
             if let Some(parent) = self.open.last_mut() {
                 parent.znodes += done.znodes;
                 parent.bytes += done.bytes;
-                self.scan.by_znodes.offer(done.znodes - 1, path);
-                self.scan.by_bytes.offer(done.bytes, path);
+                self.scan.by_znodes.insert(done.znodes - 1, path);
+                self.scan.by_bytes.insert(done.bytes, path);
             }
         }
     }
 }
 
-impl Ranking {
-    fn offer(&mut self, value: u64, path: &str) {
+impl SubtreeRanking {
+    fn insert(&mut self, value: u64, path: &str) {
         let smallest = self.0.first().filter(|_| self.0.len() == MAX_RANKED).map_or(0, |(smallest, _)| *smallest);
         if value > smallest && path.len() <= MAX_PATH_BYTES {
             self.0.insert((value, display_path(path)));
@@ -157,7 +158,7 @@ fn display_path(path: &str) -> String {
 }
 
 /// Guesses the recipe at a znode from its first few children.
-pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<Recipe> {
+pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<RecipeKind> {
     let first = node.children().next()?;
     detect_by_names(node.children().take(SAMPLE_CHILDREN)).or_else(|| {
         let ephemeral =

@@ -5,10 +5,10 @@ use hyper::header::HeaderValue;
 use super::error::ConsoleError;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
-use crate::server::admin::response::Response;
+use crate::server::admin::response::HttpResponse;
 
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
-                      base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src \
+    'self'; img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 /// Rejects an unknown `Host` header, to prevent DNS rebinding.
 pub(super) fn check_host(context: &ServerContext, request: &HttpRequest) -> Result<(), ConsoleError> {
@@ -24,8 +24,9 @@ pub(super) fn check_origin(request: &HttpRequest) -> Result<(), ConsoleError> {
     }
 }
 
-/// Adds headers that allow only the console's own script and keep responses from other origins.
-pub(super) fn add_security_headers(mut response: Response) -> Response {
+/// Adds headers that let a page run only the console's own script, and that stop other sites from loading or framing
+/// the response.
+pub(super) fn add_security_headers(mut response: HttpResponse) -> HttpResponse {
     for (name, value) in [
         ("content-security-policy", CONTENT_SECURITY_POLICY),
         // With `no-referrer`, browsers would send `Origin: null` for the console's own forms.

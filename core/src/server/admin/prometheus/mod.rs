@@ -10,17 +10,17 @@ use std::sync::{Mutex, PoisonError};
 use hyper::StatusCode;
 
 use super::replica_query;
-use super::response::{Response, response};
-use crate::server::telemetry::metrics::Metrics;
-use crate::server::{Role, ServerContext, monitor};
-use text::TextEncoder;
-use window::SlidingWindow;
+use super::response::{HttpResponse, response};
+use crate::server::telemetry::metrics::ServerMetrics;
+use crate::server::{ServerContext, ZabRole, monitor};
+use text::PrometheusEncoder;
+use window::QuantileWindow;
 
 /// The Prometheus exporter, with the state kept between scrapes.
 pub(super) struct PrometheusExporter {
     /// Server start time, in seconds since the Unix epoch.
     started_s: u64,
-    windows: Mutex<BTreeMap<&'static str, SlidingWindow>>,
+    windows: Mutex<BTreeMap<&'static str, QuantileWindow>>,
 }
 
 impl PrometheusExporter {
@@ -33,9 +33,9 @@ impl PrometheusExporter {
     }
 
     /// Renders all metrics. Works without a quorum.
-    pub(super) async fn scrape(&self, context: &ServerContext) -> Response {
+    pub(super) async fn scrape(&self, context: &ServerContext) -> HttpResponse {
         let learner_stats = replica_query::learner_stats(context).await;
-        let mut text = TextEncoder::default();
+        let mut text = PrometheusEncoder::default();
         for (name, value) in monitor::gauges(context) {
             text.gauge(name, name, value);
         }
@@ -54,7 +54,7 @@ impl PrometheusExporter {
         response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.finish())
     }
 
-    fn summaries(&self, text: &mut TextEncoder, context: &ServerContext) {
+    fn summaries(&self, text: &mut PrometheusEncoder, context: &ServerContext) {
         let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ms = context.clock.monotonic_ms();
         let medians = monitor::summaries(&context.metrics).map(|named| (named, &[0.5][..]));
@@ -66,7 +66,7 @@ impl PrometheusExporter {
     }
 }
 
-fn backups(Metrics { backups, .. }: &Metrics) -> [(&'static str, u64); 4] {
+fn backups(ServerMetrics { backups, .. }: &ServerMetrics) -> [(&'static str, u64); 4] {
     [
         ("snapshot_error_count", backups.snapshots_failed.get()),
         ("snapshot_rate_limited_count", backups.snapshots_limited.get()),
@@ -75,19 +75,19 @@ fn backups(Metrics { backups, .. }: &Metrics) -> [(&'static str, u64); 4] {
     ]
 }
 
-fn menagerie_metrics(text: &mut TextEncoder, context: &ServerContext) {
+fn menagerie_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
     let (role, metrics) = (*context.roles.borrow(), &context.metrics);
     let zxid = context.shared.tree().last_zxid();
     text.version("menagerie_build_info", env!("CARGO_PKG_VERSION"));
     text.gauge(
         "menagerie_has_leader",
         "1 if this member is the leader or is in sync with a leader.",
-        u8::from(role != Role::Looking),
+        u8::from(role != ZabRole::Looking),
     );
     text.gauge(
         "menagerie_is_leader",
         "1 if this member is the leader.",
-        u8::from(matches!(role, Role::Leading { .. })),
+        u8::from(matches!(role, ZabRole::Leading { .. })),
     );
     text.counter(
         "menagerie_leader_changes_total",
@@ -108,7 +108,7 @@ fn menagerie_metrics(text: &mut TextEncoder, context: &ServerContext) {
 }
 
 /// Writes the latency histograms. Unlike summaries, histograms can be aggregated across members.
-fn histograms(text: &mut TextEncoder, metrics: &Metrics) {
+fn histograms(text: &mut PrometheusEncoder, metrics: &ServerMetrics) {
     const MS: u64 = 1000;
     for (name, help, measured, unit_us) in [
         ("menagerie_read_seconds", "Read latency, from arrival to reply.", &metrics.read_latency, MS),

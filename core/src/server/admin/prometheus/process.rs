@@ -2,10 +2,10 @@
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::text::TextEncoder;
+use super::text::PrometheusEncoder;
 use crate::server::monitor;
 
-pub(super) fn write(text: &mut TextEncoder, started_s: u64) {
+pub(super) fn write(text: &mut PrometheusEncoder, started_s: u64) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     text.counter(
         "process_cpu_seconds_total",

@@ -2,7 +2,7 @@
 
 use std::fmt::{Arguments, Display, Write};
 
-use crate::server::telemetry::metrics::{Distribution, SummarySnapshot, bucket_of, nth};
+use crate::server::telemetry::metrics::{Histogram, SummaryValues, bucket_of, nth_sample};
 
 /// Upper bounds of the histogram buckets, in microseconds.
 const BOUNDS_US: [u64; 18] = [
@@ -27,9 +27,9 @@ const BOUNDS_US: [u64; 18] = [
 ];
 
 #[derive(Default)]
-pub(super) struct TextEncoder(String);
+pub(super) struct PrometheusEncoder(String);
 
-impl TextEncoder {
+impl PrometheusEncoder {
     pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "gauge", help);
         self.line(format_args!("{name} {value}"));
@@ -46,11 +46,12 @@ impl TextEncoder {
     }
 
     /// Writes a summary. Quantiles are computed from the bucket counts in `recent`, and are NaN if it has no samples.
-    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: SummarySnapshot) {
+    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: SummaryValues) {
         self.family(name, "summary", name);
         let count: u64 = recent.iter().sum();
         for quantile in quantiles {
-            let value = if count == 0 { f64::NAN } else { nth(recent, (quantile * count as f64).ceil() as u64) as f64 };
+            let value =
+                if count == 0 { f64::NAN } else { nth_sample(recent, (quantile * count as f64).ceil() as u64) as f64 };
             self.line(format_args!("{name}{{quantile=\"{quantile}\"}} {value}"));
         }
         self.line(format_args!("{name}_count {}\n{name}_sum {}", all.count, all.sum));
@@ -58,14 +59,14 @@ impl TextEncoder {
 
     /// Writes a histogram in seconds from samples measured in units of `unit_us` microseconds. Buckets finer than that
     /// unit are omitted.
-    pub(super) fn histogram(&mut self, name: &str, help: &str, measured: &Distribution, unit_us: u64) {
+    pub(super) fn histogram(&mut self, name: &str, help: &str, samples: &Histogram, unit_us: u64) {
         self.family(name, "histogram", help);
-        let counts = measured.counts();
+        let counts = samples.counts();
         for bound_us in BOUNDS_US.into_iter().filter(|bound_us| *bound_us >= unit_us) {
             let within: u64 = counts.iter().take(bucket_of(bound_us / unit_us) + 1).sum();
             self.line(format_args!("{name}_bucket{{le=\"{}\"}} {within}", bound_us as f64 / 1e6));
         }
-        let (count, sum) = (counts.iter().sum::<u64>(), measured.read().sum as f64 * unit_us as f64 / 1e6);
+        let (count, sum) = (counts.iter().sum::<u64>(), samples.read().sum as f64 * unit_us as f64 / 1e6);
         self.line(format_args!("{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_count {count}\n{name}_sum {sum}"));
     }
 
@@ -89,11 +90,11 @@ mod tests {
 
     #[test]
     fn milliseconds_become_quantiles_and_buckets_of_seconds() {
-        let (measured, mut text) = (Distribution::default(), TextEncoder::default());
-        (1..=100).for_each(|ms| measured.add(ms));
-        text.summary("s", &[0.5, 0.99], &measured.counts(), measured.read());
-        text.summary("idle", &[0.5], &[], measured.read());
-        text.histogram("h", "", &measured, 1000);
+        let (samples, mut text) = (Histogram::default(), PrometheusEncoder::default());
+        (1..=100).for_each(|ms| samples.add(ms));
+        text.summary("s", &[0.5, 0.99], &samples.counts(), samples.read());
+        text.summary("idle", &[0.5], &[], samples.read());
+        text.histogram("h", "", &samples, 1000);
         let text = text.finish();
         for line in [
             r#"s{quantile="0.5"} 50"#,

@@ -9,20 +9,20 @@ const WINDOW_MS: u64 = 10 * 60_000;
 const STEP_MS: u64 = WINDOW_MS / 5;
 
 #[derive(Default)]
-pub(super) struct SlidingWindow {
+pub(super) struct QuantileWindow {
     /// Bucket counts at the start of the window.
     baseline: Vec<u64>,
     /// Bucket counts saved within the window, each with its monotonic time in milliseconds.
     checkpoints: VecDeque<(u64, Vec<u64>)>,
 }
 
-impl SlidingWindow {
+impl QuantileWindow {
     /// Returns the part of the cumulative bucket `counts` that was recorded within the window.
     pub(super) fn recent(&mut self, mut counts: Vec<u64>, now_ms: u64) -> Vec<u64> {
         let was_reset =
             |earlier: &[u64]| earlier.len() > counts.len() || earlier.iter().zip(&counts).any(|(then, now)| then > now);
         if self.checkpoints.back().is_some_and(|(_, earlier)| was_reset(earlier)) {
-            *self = SlidingWindow::default();
+            *self = QuantileWindow::default();
         }
         while let Some((_, old)) = self.checkpoints.pop_front_if(|(at_ms, _)| *at_ms + WINDOW_MS <= now_ms) {
             self.baseline = old;
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn drops_samples_from_before_the_window_or_a_reset() {
-        let mut window = SlidingWindow::default();
+        let mut window = QuantileWindow::default();
         assert_eq!(window.recent(vec![1000], 0), [1000]);
         assert_eq!(window.recent(vec![1000, 2], WINDOW_MS - 1), [1000, 2]);
         assert_eq!(window.recent(vec![1001, 3], WINDOW_MS), [1, 3]);

@@ -1,13 +1,13 @@
 //! The `zoo.cfg` keys of the HTTP port, and the listen addresses derived from them.
 
 use super::ConfigDraft;
-use super::values::{InvalidValue, KeySetter, MAX_INT, RawValue, is_secret, put, words};
-use crate::properties::Property;
+use super::values::{ConfigKeySetter, InvalidConfigValue, MAX_INT, RawConfigValue, is_secret, put, words};
+use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
 
 /// The HTTP port's keys and their setters, in the format of [`super::keys`].
 #[rustfmt::skip]
-pub(super) const ADMIN_KEYS: &[(&str, KeySetter)] = &[
+pub(super) const ADMIN_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("admin.enableServer", |d, v| put(&mut d.admin.enabled, v.boolean().map(Some))),
     ("admin.serverAddress", |d, v| put(&mut d.admin.host, v.text().map(Some))),
     ("admin.serverPort", |d, v| put(&mut d.admin.port, v.port().map(Some))),
@@ -35,34 +35,34 @@ const BUILT_IN_PROVIDERS: &str = "org.apache.zookeeper.metrics.impl.";
 
 /// Values of the HTTP port's keys that must be validated together.
 #[derive(Default)]
-pub(super) struct AdminKeys {
+pub(super) struct AdminConfigDraft {
     enabled: Option<bool>,
     host: Option<String>,
     port: Option<u16>,
     provider: String,
     metrics_host: Option<String>,
     metrics_port: Option<u16>,
-    shown: Vec<(String, String)>,
+    displayed_settings: Vec<(String, String)>,
 }
 
-impl AdminKeys {
+impl AdminConfigDraft {
     /// Records a setting for the admin commands that list the configuration. Hides secrets, and the values of ignored
     /// keys, which may be misspelled password keys.
-    pub(super) fn record(&mut self, property: &Property, is_applied: bool) {
+    pub(super) fn record(&mut self, property: &PropertyEntry, is_applied: bool) {
         let value = if is_applied && !is_secret(&property.key) { &property.value } else { "(hidden)" };
-        self.shown.push((property.key.clone(), value.to_owned()));
+        self.displayed_settings.push((property.key.clone(), value.to_owned()));
     }
 }
 
 impl ConfigDraft {
     /// Derives the HTTP listen addresses. A port is opened only if configured, and the admin port defaults to loopback.
     pub(super) fn admin_addresses(&mut self) -> Result<(), ConfigError> {
-        let AdminKeys { enabled, host, port, provider, metrics_host, metrics_port, shown } =
+        let AdminConfigDraft { enabled, host, port, provider, metrics_host, metrics_port, displayed_settings } =
             std::mem::take(&mut self.admin);
         if enabled.unwrap_or(host.is_some() || port.is_some()) {
             let host = host.as_deref().unwrap_or("127.0.0.1");
             self.config.admin.address = Some(self.resolve("admin.serverAddress", host, port.unwrap_or(8080))?);
-            self.config.admin.settings_shown = shown;
+            self.config.admin.displayed_settings = displayed_settings;
             self.config.admin.is_optional = port.is_none();
             if self.config.admin.need_client_auth && !self.config.admin.force_https {
                 self.warn_about_key(
@@ -90,13 +90,13 @@ impl ConfigDraft {
     }
 }
 
-fn command_url(value: RawValue<'_>) -> Result<String, InvalidValue> {
+fn command_url(value: RawConfigValue<'_>) -> Result<String, InvalidConfigValue> {
     let path = value.0.trim_end_matches('/');
     let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/-_.~".contains(c));
     if path.starts_with('/') && is_plain {
         Ok(path.to_owned())
     } else {
-        Err(InvalidValue::new("a path such as /commands"))
+        Err(InvalidConfigValue::new("a path such as /commands"))
     }
 }
 

@@ -4,16 +4,17 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{ConfigDraft, members};
 use crate::server::config::ConfigError;
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 
 /// The highest member id. The id becomes the top byte of session ids, and 255 there marks a TTL znode.
 const MAX_SERVER_ID: i64 = 254;
 
 impl ConfigDraft {
-    pub(super) fn take_ensemble(&self, dynamic: Option<Ensemble>) -> Result<Option<Ensemble>, ConfigError> {
+    pub(super) fn take_ensemble(&self, dynamic: Option<EnsembleConfig>) -> Result<Option<EnsembleConfig>, ConfigError> {
         match (dynamic, self.members.first()) {
             (Some(_), Some(member)) => Err(self.contradiction(format!(
-                "{} is set in line {}, but dynamicConfigFile is also set: all servers must be listed in the dynamic file",
+                "{} is set in line {}, but dynamicConfigFile is also set: all servers must be listed in the \
+                 dynamic file",
                 member.key, member.line
             ))),
             (Some(ensemble), None) => Ok(Some(ensemble)),
@@ -26,8 +27,8 @@ impl ConfigDraft {
         let quorum = &self.config.quorum;
         if quorum.min_notification_ms > quorum.max_notification_ms {
             return Err(self.contradiction(format!(
-                "fastleader.minNotificationInterval is {} ms and fastleader.maxNotificationInterval {} ms: the minimum must \
-                 not exceed the maximum",
+                "fastleader.minNotificationInterval is {} ms and fastleader.maxNotificationInterval {} ms: the \
+                 minimum must not exceed the maximum",
                 quorum.min_notification_ms, quorum.max_notification_ms
             )));
         }
@@ -42,13 +43,13 @@ impl ConfigDraft {
                  observers; set standaloneEnabled=false or list more participants"
             )));
         }
-        if let Some(fault) = ensemble.validation_error(self.config.quorum.multi_address) {
-            return Err(self.contradiction(fault.to_string()));
+        if let Some(error) = ensemble.validation_error(self.config.quorum.multi_address) {
+            return Err(self.contradiction(error.to_string()));
         }
         if self.config.is_distributed() { self.check_member(ensemble) } else { Ok(()) }
     }
 
-    fn check_member(&self, ensemble: &Ensemble) -> Result<(), ConfigError> {
+    fn check_member(&self, ensemble: &EnsembleConfig) -> Result<(), ConfigError> {
         let config = &self.config;
         for (key, limit) in [("initLimit", config.init_limit_ticks), ("syncLimit", config.sync_limit_ticks)] {
             if limit.is_none() {
@@ -62,18 +63,19 @@ impl ConfigDraft {
             None => Err(self
                 .contradiction(format!("{} is missing: it holds this server's number N of server.N", file.display()))),
             Some(id) if !ensemble.members.contains_key(&id) => {
-                let list = self.dynamic_config_file.as_ref().map_or_else(|| self.file.clone(), |it| it.display().to_string());
+                let list =
+                    self.dynamic_config_file.as_ref().map_or_else(|| self.file.clone(), |it| it.display().to_string());
                 Err(self.contradiction(format!(
-                    "{} says {id}, and there is no server.{id} in {list}: if this server is a member, add the same line as on the other \
-                     members and restart; otherwise correct its id",
+                    "{} says {id}, and there is no server.{id} in {list}: if this server is a member, add the same \
+                     line as on the other members and restart; otherwise correct its id",
                     file.display()
                 )))
             }
-            // With id 255, ephemeral znodes would be mistaken for TTL znodes. With any other id out of range, session
-            // ids would collide with another member's.
+            // The id becomes the top byte of session ids. A top byte of 255 in `ephemeralOwner` marks a TTL znode, and
+            // an id that does not fit in a byte could give two members the same top byte.
             Some(id) if !(0..=MAX_SERVER_ID).contains(&id) => Err(self.contradiction(format!(
-                "{} says {id}, which is not a valid member id: it becomes the top byte of session ids, so give this server a number from 0 to \
-                 {MAX_SERVER_ID}, in server.N as well",
+                "{} says {id}, which is not a valid member id: it becomes the top byte of session ids, so give \
+                 this server a number from 0 to {MAX_SERVER_ID}, in server.N as well",
                 file.display()
             ))),
             Some(_) => Ok(()),
@@ -104,10 +106,10 @@ impl ConfigDraft {
         let own = config.server_id.zip(members).and_then(|(id, members)| Some((id, members.get(&id)?)));
         let Some((id, member)) = own else { return Ok(()) };
         for address in &member.addresses {
-            let same = client.ip().is_unspecified()
+            let same_ip = client.ip().is_unspecified()
                 || config.quorum.listen_on_all_ips
                 || address.host.parse::<IpAddr>().is_ok_and(|host| host == client.ip());
-            if same && [address.quorum_port, address.election_port].contains(&client.port()) {
+            if same_ip && [address.quorum_port, address.election_port].contains(&client.port()) {
                 return Err(self.contradiction(format!(
                     "the client port {client} is also the quorum or election port of server.{id}: change clientPort or \
                      server.{id}"

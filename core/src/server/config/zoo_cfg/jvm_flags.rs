@@ -2,7 +2,7 @@
 //! The caller reads the environment.
 
 use super::keys;
-use crate::properties::Property;
+use crate::properties::PropertyEntry;
 
 /// The line number of a setting that came from a flag instead of a file.
 pub(super) const NO_LINE: usize = 0;
@@ -37,23 +37,28 @@ const FILE_ONLY_KEYS: [&str; 23] = [
 ];
 
 /// Prefixes of system properties that, unlike all others, do not start with `zookeeper.`.
-const WITHOUT_PREFIX: [&str; 4] = ["java.security.", "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
+const UNPREFIXED_KEYS: [&str; 4] = ["java.security.", "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
 
 /// Returns the supported settings found in `flags`. If a key is repeated, the last value wins.
-pub(super) fn settings(flags: &str) -> Vec<Property> {
-    let mut settings: Vec<Property> = Vec::new();
+pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
+    let mut settings: Vec<PropertyEntry> = Vec::new();
     for word in flags.split_whitespace() {
         let Some((name, value)) = word.strip_prefix("-D").and_then(|property| property.split_once('=')) else {
             continue;
         };
         let key = match name.strip_prefix("zookeeper.") {
-            Some(key) if !has_prefix(&WITHOUT_PREFIX, key) && !has_prefix(&FILE_ONLY_KEYS, key) => key,
-            None if has_prefix(&WITHOUT_PREFIX, name) => name,
+            Some(key) if !has_prefix(&UNPREFIXED_KEYS, key) && !has_prefix(&FILE_ONLY_KEYS, key) => key,
+            None if has_prefix(&UNPREFIXED_KEYS, name) => name,
             _ => continue,
         };
         if keys::is_supported(key) {
             settings.retain(|earlier| earlier.key != key);
-            settings.push(Property { key: key.to_owned(), value: value.to_owned(), line: NO_LINE, before_hash: None });
+            settings.push(PropertyEntry {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                line: NO_LINE,
+                before_hash: None,
+            });
         }
     }
     settings
@@ -69,8 +74,9 @@ mod tests {
 
     #[test]
     fn extracts_settings_from_system_properties() {
-        let flags = "-Xmx1g -Dzookeeper.superUser=ann -Djute.maxbuffer=4194304 -Dzookeeper.jute.maxbuffer=1 -Dzookeeper.tickTime=9 \
-                     -Dsnapcount=7 -Dzookeeper.snapCount=8 -Dzookeeper.snapCount=9 -Dzookeeper.log.dir=/l -Dfile.encoding=UTF-8 -Dx";
+        let flags = "-Xmx1g -Dzookeeper.superUser=ann -Djute.maxbuffer=4194304 -Dzookeeper.jute.maxbuffer=1 \
+            -Dzookeeper.tickTime=9 -Dsnapcount=7 -Dzookeeper.snapCount=8 -Dzookeeper.snapCount=9 \
+            -Dzookeeper.log.dir=/l -Dfile.encoding=UTF-8 -Dx";
         let read = settings(flags).into_iter().map(|setting| [setting.key, setting.value].join("="));
         assert_eq!(read.collect::<Vec<_>>(), ["superUser=ann", "jute.maxbuffer=4194304", "snapCount=9"]);
     }

@@ -9,41 +9,52 @@ use super::admin_keys::ADMIN_KEYS;
 use super::quorum_auth_keys::QUORUM_AUTH_KEYS;
 use super::sasl_keys::SASL_KEYS;
 use super::tls_keys::{self, TLS_KEYS};
-use super::values::{InvalidValue, KeyOutcome, KeySetter, MAX_INT, MAX_TICK_MS, RawValue, optional_limit, put, words};
-use crate::properties::Property;
-use crate::server::config::{AuditFormat, FourLetterWords, PurgeInterval};
-use crate::state::auth::{DigestAlgorithm, UnknownAlgorithm};
+use super::values::{
+    ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, MAX_TICK_MS, RawConfigValue, optional_limit, put,
+    words,
+};
+use crate::properties::PropertyEntry;
+use crate::server::config::{AuditFormat, FourLetterWhitelist, PurgeInterval};
+use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::Compression;
-use crate::wire::ensemble::Role;
+use crate::wire::ensemble::MemberRole;
 
 /// Applies one key to the draft.
 ///
 /// # Errors
 /// The value is invalid. The error describes the allowed values.
-pub(super) fn apply(draft: &mut ConfigDraft, key: &str, value: RawValue<'_>) -> Result<KeyOutcome, InvalidValue> {
+pub(super) fn apply(
+    draft: &mut ConfigDraft,
+    key: &str,
+    value: RawConfigValue<'_>,
+) -> Result<ConfigKeyOutcome, InvalidConfigValue> {
     if let Some((_, set)) = supported_keys().find(|(name, _)| matches(name, key)) {
         set(draft, value)?;
-        return Ok(KeyOutcome::Applied);
+        return Ok(ConfigKeyOutcome::Applied);
     }
-    if let Some(verdict) = tls_keys::apply(draft, key, value)? {
-        return Ok(verdict);
+    if let Some(outcome) = tls_keys::apply(draft, key, value)? {
+        return Ok(outcome);
     }
     for (names, kind, note) in IGNORED_KEYS {
         if names.iter().any(|name| matches(name, key)) {
             let requests_change =
                 kind.requests_change(value)? && !draft.disabled_prefixes.iter().any(|prefix| key.starts_with(prefix));
-            return Ok(if requests_change { KeyOutcome::Ignored((*note).to_owned()) } else { KeyOutcome::Applied });
+            return Ok(if requests_change {
+                ConfigKeyOutcome::Ignored((*note).to_owned())
+            } else {
+                ConfigKeyOutcome::Applied
+            });
         }
     }
     if let Some(id) = misspelled_server_id(key) {
-        return Err(InvalidValue::new(format!("`server.{id}` as the key, with a dot")));
+        return Err(InvalidConfigValue::new(format!("`server.{id}` as the key, with a dot")));
     }
-    Ok(KeyOutcome::Ignored(unknown_key_warning(key)))
+    Ok(ConfigKeyOutcome::Ignored(unknown_key_warning(key)))
 }
 
 /// The supported general keys and their setters.
 #[rustfmt::skip]
-const GENERAL_KEYS: &[(&str, KeySetter)] = &[
+const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("dataDir", |d, v| put(&mut d.config.data_dir, v.text().map(PathBuf::from))),
     ("dataLogDir", |d, v| put(&mut d.data_log_dir, v.text().map(|dir| Some(PathBuf::from(dir))))),
     ("clientPort", |d, v| put(&mut d.client_port, v.port().map(Some))),
@@ -85,7 +96,7 @@ const GENERAL_KEYS: &[(&str, KeySetter)] = &[
     ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int(0, MAX_INT))),
     ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int(0, MAX_INT))),
     ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no())),
-    ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWords::parse(v.0)))),
+    ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWhitelist::parse(v.0)))),
     ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no())),
     ("extendedTypesEnabled", |d, v| put(&mut d.config.extended_types_enabled, v.boolean())),
     ("enforceQuota", |d, v| put(&mut d.config.enforce_quota, v.boolean())),
@@ -115,7 +126,7 @@ const GENERAL_KEYS: &[(&str, KeySetter)] = &[
 const COMPRESSIONS: [(&str, Option<Compression>); 3] =
     [("", None), ("gz", Some(Compression::Gzip)), ("snappy", Some(Compression::Snappy))];
 
-const ROLES: [(&str, Role); 2] = [("participant", Role::Participant), ("observer", Role::Observer)];
+const ROLES: [(&str, MemberRole); 2] = [("participant", MemberRole::Participant), ("observer", MemberRole::Observer)];
 
 /// Error text for `emulate353TTLNodes=true`. Ignoring that setting would lose data.
 const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format would be treated as ephemeral \
@@ -125,7 +136,7 @@ const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format w
 enum IgnoredKeyKind {
     /// A flag for a feature that Menagerie lacks.
     Boolean,
-    /// A flag for behaviour that is always on.
+    /// A flag for behaviour that is always on in Menagerie, so only `false` causes a warning.
     AlwaysOn,
     /// A number with this minimum. Zero or less disables the feature.
     AtLeast(i64),
@@ -137,8 +148,8 @@ enum IgnoredKeyKind {
 const SWITCHES: [(&str, &str, &[&str]); 2] =
     [("admin.enableServer", "admin.", &["admin.serverAddress", "admin.serverPort"]), ("audit.enable", "audit.", &[])];
 
-const NOT_YET: &str = "accepted, but this version does not act on it yet";
-const ENSEMBLE_NOT_YET: &str = "accepted, but this ensemble feature is not implemented yet";
+const NOT_IMPLEMENTED: &str = "accepted, but this version does not act on it yet";
+const ENSEMBLE_NOT_IMPLEMENTED: &str = "accepted, but this ensemble feature is not implemented yet";
 const JAVA_ONLY: &str = "it tunes the Java implementation and has no effect here";
 const NO_POLLING: &str =
     "accepted, but has no effect: throttled requests are woken when they may proceed, and do not poll";
@@ -148,8 +159,8 @@ const NO_CLASS: &str =
     "accepted, but Java classes cannot be loaded: use audit.file and audit.format to configure the audit log";
 const NO_CANONICALIZATION: &str =
     "accepted, but host names are not canonicalized: write them in the server.N lines as they appear in the principals";
-const NOT_A_ZOOKEEPER_KEY: &str = "no version of Apache ZooKeeper reads it, so all clients are served; set sessionRequireClientSASLAuth=true to require \
-    authentication";
+const NOT_A_ZOOKEEPER_KEY: &str = "no version of Apache ZooKeeper reads it, so all clients are served; set \
+    sessionRequireClientSASLAuth=true to require authentication";
 const GROUP_COMMIT: &str =
     "accepted, but has no effect: all pending writes are always fsynced together, without a delay";
 
@@ -158,19 +169,19 @@ const GROUP_COMMIT: &str =
 const IGNORED_KEYS: &[(&[&str], IgnoredKeyKind, &str)] = &[
     (&["observerMasterPort", "quorum.cnxn.threads.size", "multiAddress.reachabilityCheckTimeoutMs",
         "leader.ackLoggingFrequency", "leaderConnectDelayDuringRetryMs", "observer.reconnectDelayMs",
-        "observer.election.DelayMs", "observerMaster.sizeLimit"], IgnoredKeyKind::AtLeast(0), ENSEMBLE_NOT_YET),
-    (&["quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::AtLeast(-1), ENSEMBLE_NOT_YET),
-    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_NOT_YET),
-    (&["multiAddress.reachabilityCheckEnabled", "tcpKeepAlive"], IgnoredKeyKind::Boolean, ENSEMBLE_NOT_YET),
+        "observer.election.DelayMs", "observerMaster.sizeLimit"], IgnoredKeyKind::AtLeast(0), ENSEMBLE_NOT_IMPLEMENTED),
+    (&["quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::AtLeast(-1), ENSEMBLE_NOT_IMPLEMENTED),
+    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_NOT_IMPLEMENTED),
+    (&["multiAddress.reachabilityCheckEnabled", "tcpKeepAlive"], IgnoredKeyKind::Boolean, ENSEMBLE_NOT_IMPLEMENTED),
     (&["kerberos.canonicalizeHostNames"], IgnoredKeyKind::Boolean, NO_CANONICALIZATION),
-    (&["oraclePath"], IgnoredKeyKind::Text, ENSEMBLE_NOT_YET),
+    (&["oraclePath"], IgnoredKeyKind::Text, ENSEMBLE_NOT_IMPLEMENTED),
     (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredKeyKind::AtLeast(0), GROUP_COMMIT),
-    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], IgnoredKeyKind::AtLeast(0), NOT_YET),
+    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], IgnoredKeyKind::AtLeast(0), NOT_IMPLEMENTED),
     (&["request_throttle_stall_time"], IgnoredKeyKind::AtLeast(0), NO_POLLING),
     (&["request_stale_connection_check"], IgnoredKeyKind::AlwaysOn, ALWAYS_DROPS_STALE),
     (&["localSessionsEnabled", "localSessionsUpgradingEnabled", "clientTcpKeepAlive", "enableEagerACLCheck",
-        "IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NOT_YET),
-    (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_YET),
+        "IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NOT_IMPLEMENTED),
+    (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_IMPLEMENTED),
     (&["metricsProvider.*"], IgnoredKeyKind::Text, JAVA_ONLY),
     (&["audit.impl.class"], IgnoredKeyKind::Text, NO_CLASS),
     (&["requireClientAuthScheme"], IgnoredKeyKind::Text, NOT_A_ZOOKEEPER_KEY),
@@ -184,7 +195,7 @@ const IGNORED_KEYS: &[(&[&str], IgnoredKeyKind, &str)] = &[
 
 impl IgnoredKeyKind {
     /// Returns true if the value requests behaviour that differs from Menagerie's.
-    fn requests_change(&self, value: RawValue<'_>) -> Result<bool, InvalidValue> {
+    fn requests_change(&self, value: RawConfigValue<'_>) -> Result<bool, InvalidConfigValue> {
         match self {
             Self::Boolean => value.boolean(),
             Self::AlwaysOn => value.boolean().map(|on| !on),
@@ -194,13 +205,13 @@ impl IgnoredKeyKind {
     }
 }
 
-/// Returns true if `key` is supported.
+/// Returns true if `key` has a setter or starts with `ssl.`.
 pub(super) fn is_supported(key: &str) -> bool {
     supported_keys().any(|(name, _)| matches(name, key)) || tls_keys::is_supported(key)
 }
 
 /// Returns the key prefixes of the [`SWITCHES`] that are off in this configuration.
-pub(super) fn disabled_prefixes(properties: &[Property]) -> Vec<&'static str> {
+pub(super) fn disabled_prefixes(properties: &[PropertyEntry]) -> Vec<&'static str> {
     let setting = |key: &str| properties.iter().rfind(|property| property.key == key);
     let is_on = |switch: &str, implied_by: &[&str]| match setting(switch) {
         Some(property) => property.value.eq_ignore_ascii_case("true"),
@@ -214,7 +225,7 @@ pub(super) fn disabled_prefixes(properties: &[Property]) -> Vec<&'static str> {
 }
 
 /// Returns all supported keys with their setters.
-fn supported_keys() -> impl Iterator<Item = &'static (&'static str, KeySetter)> {
+fn supported_keys() -> impl Iterator<Item = &'static (&'static str, ConfigKeySetter)> {
     [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS].into_iter().flatten()
 }
 
@@ -239,16 +250,16 @@ fn unknown_key_warning(key: &str) -> String {
         );
     }
     let supported_keys = supported_keys().map(|(name, _)| *name);
-    let noted = IGNORED_KEYS.iter().flat_map(|(names, _, _)| names.iter().copied());
-    match supported_keys.chain(noted).find(|name| name.eq_ignore_ascii_case(key)) {
+    let ignored_keys = IGNORED_KEYS.iter().flat_map(|(names, _, _)| names.iter().copied());
+    match supported_keys.chain(ignored_keys).find(|name| name.eq_ignore_ascii_case(key)) {
         Some(name) => format!("unknown key, ignored; did you mean `{name}`? Case matters"),
         None => "unknown key, ignored".to_owned(),
     }
 }
 
 /// Rejects `true` for an unsupported feature that would be harmful to ignore.
-fn only_false(value: RawValue<'_>, allowed: &str) -> Result<(), InvalidValue> {
-    if value.boolean()? { Err(InvalidValue::new(allowed)) } else { Ok(()) }
+fn only_false(value: RawConfigValue<'_>, allowed: &str) -> Result<(), InvalidConfigValue> {
+    if value.boolean()? { Err(InvalidConfigValue::new(allowed)) } else { Ok(()) }
 }
 
 fn purge_interval(ms: Option<u64>) -> PurgeInterval {
@@ -260,21 +271,21 @@ fn size_limit(kb: i64) -> Option<u64> {
     u64::try_from(kb).ok().filter(|&kb| kb > 0)
 }
 
-fn super_digest(value: RawValue<'_>) -> Result<String, InvalidValue> {
+fn super_digest(value: RawConfigValue<'_>) -> Result<String, InvalidConfigValue> {
     match value.0.split_once(':') {
         Some((user, digest)) if !user.is_empty() && !digest.is_empty() => Ok(value.0.to_owned()),
-        _ => Err(InvalidValue::new("user:base64(sha1(user:password))")),
+        _ => Err(InvalidConfigValue::new("user:base64(sha1(user:password))")),
     }
 }
 
-fn digest_algorithm(value: RawValue<'_>) -> Result<DigestAlgorithm, InvalidValue> {
-    value.0.parse().map_err(|error: UnknownAlgorithm| InvalidValue::new(error.to_string()))
+fn digest_algorithm(value: RawConfigValue<'_>) -> Result<DigestAlgorithm, InvalidConfigValue> {
+    value.0.parse().map_err(|error: UnknownDigestAlgorithm| InvalidConfigValue::new(error.to_string()))
 }
 
 /// The audit log's keys and their setters. ZooKeeper configures the file and format through Java logging; Menagerie
 /// uses ordinary keys.
 #[rustfmt::skip]
-const AUDIT_KEYS: &[(&str, KeySetter)] = &[
+const AUDIT_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("audit.enable", |d, v| put(&mut d.config.audit.enabled, v.boolean())),
     ("audit.file", |d, v| put(&mut d.config.audit.file, v.text().map(|file| Some(PathBuf::from(file))))),
     ("audit.format", |d, v| put(&mut d.config.audit.format, v.keyword(&AUDIT_FORMATS))),
@@ -285,7 +296,7 @@ const AUDIT_FORMATS: [(&str, AuditFormat); 2] = [("text", AuditFormat::Text), ("
 
 /// The throttling keys and their setters.
 #[rustfmt::skip]
-const THROTTLE_KEYS: &[(&str, KeySetter)] = &[
+const THROTTLE_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("request_throttle_max_requests", |d, v| put(&mut d.config.throttle.max_requests, optional_limit(v))),
     ("request_throttle_drop_stale", |d, v| put(&mut d.config.throttle.drop_stale, v.boolean())),
     ("request_stale_latency_check", |d, v| put(&mut d.config.throttle.stale_latency_check, v.boolean())),
@@ -305,12 +316,16 @@ const THROTTLE_KEYS: &[(&str, KeySetter)] = &[
 ];
 
 /// Parses a size in bytes, where -1 disables the threshold.
-fn threshold(value: RawValue<'_>) -> Result<Option<usize>, InvalidValue> {
+fn threshold(value: RawConfigValue<'_>) -> Result<Option<usize>, InvalidConfigValue> {
     Ok(value.int_or_default(0)?.map(|bytes| bytes as usize))
 }
 
 /// Parses a ratio or probability from 0 to 1.
-fn fraction(value: RawValue<'_>) -> Result<f64, InvalidValue> {
+fn fraction(value: RawConfigValue<'_>) -> Result<f64, InvalidConfigValue> {
     let fraction = value.decimal()?;
-    if (0.0..=1.0).contains(&fraction) { Ok(fraction) } else { Err(InvalidValue::new("a decimal number from 0 to 1")) }
+    if (0.0..=1.0).contains(&fraction) {
+        Ok(fraction)
+    } else {
+        Err(InvalidConfigValue::new("a decimal number from 0 to 1"))
+    }
 }

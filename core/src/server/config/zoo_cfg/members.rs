@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use super::values::InvalidValue;
+use super::values::InvalidConfigValue;
 use super::{parse_properties, reject_trailing_comment};
-use crate::properties::Property;
+use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
-use crate::wire::ensemble::Ensemble;
+use crate::wire::ensemble::EnsembleConfig;
 
 /// Returns true if `key` belongs to the server list instead of this server's own settings.
 pub(super) fn is_member_key(key: &str) -> bool {
@@ -14,7 +14,7 @@ pub(super) fn is_member_key(key: &str) -> bool {
 }
 
 /// Parses a dynamic configuration file. Its version is the hexadecimal suffix of the file name.
-pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<Ensemble, ConfigError> {
+pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, ConfigError> {
     let name = file.display().to_string();
     let properties = parse_properties(&name, bytes)?;
     if let Some(unexpected) = properties.iter().find(|property| !is_member_key(&property.key)) {
@@ -33,9 +33,9 @@ pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<Ensemble, Config
     build(&name, &properties, version.unwrap_or(0))
 }
 
-/// Builds an `Ensemble` from the keys. `ConfigDraft::finish` validates it as a whole.
-pub(super) fn build(file: &str, properties: &[Property], version: i64) -> Result<Ensemble, ConfigError> {
-    let mut ensemble = Ensemble { version, ..Ensemble::default() };
+/// Builds an `EnsembleConfig` from the keys. `ConfigDraft::finish` validates it as a whole.
+pub(super) fn build(file: &str, properties: &[PropertyEntry], version: i64) -> Result<EnsembleConfig, ConfigError> {
+    let mut ensemble = EnsembleConfig { version, ..EnsembleConfig::default() };
     let mut seen: Vec<(String, i64, usize)> = Vec::new();
     for property in properties {
         // Reject duplicates, including `server.1` with `server.01`. ZooKeeper silently keeps the last one.
@@ -50,7 +50,7 @@ pub(super) fn build(file: &str, properties: &[Property], version: i64) -> Result
             }
             seen.push((prefix.to_owned(), id, property.line));
         }
-        let set = ensemble.set(&property.key, &property.value).map_err(InvalidValue::new);
+        let set = ensemble.set(&property.key, &property.value).map_err(InvalidConfigValue::new);
         set.map_err(|bad| bad.at(&format!("{file}:{}", property.line), &property.key, &property.value))?;
     }
     Ok(ensemble)

@@ -19,16 +19,16 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use quorum_auth_keys::QuorumAuthKeys;
-use sasl_keys::SaslKeys;
+use quorum_auth_keys::QuorumAuthDraft;
+use sasl_keys::SaslConfigDraft;
 
 use super::{ConfigError, ConfigWarning, ServerConfig};
-use crate::properties::{self, Property};
-use crate::security::sasl::Jaas;
+use crate::properties::{self, PropertyEntry};
+use crate::security::sasl::JaasConfig;
 use crate::state::auth::DigestAlgorithm;
-use crate::wire::ensemble::Role;
-use admin_keys::AdminKeys;
-use values::{InvalidValue, KeyOutcome, RawValue, is_secret};
+use crate::wire::ensemble::MemberRole;
+use admin_keys::AdminConfigDraft;
+use values::{ConfigKeyOutcome, InvalidConfigValue, RawConfigValue, is_secret};
 
 impl ServerConfig {
     /// Builds the configuration from the arguments of `menagerie server`, as ZooKeeper does: one configuration file, or
@@ -43,7 +43,8 @@ impl ServerConfig {
     }
 
     /// Like [`ServerConfig::from_args`], but also reads settings such as `-Dzookeeper.superUser=ann` from `flags`,
-    /// which ZooKeeper's scripts take from `JVMFLAGS`. The configuration file takes precedence.
+    /// which ZooKeeper's scripts take from `JVMFLAGS`. The configuration file takes precedence. If `args` names no
+    /// configuration file, `flags` is ignored.
     ///
     /// # Errors
     /// Same as [`ServerConfig::from_args`].
@@ -67,8 +68,8 @@ pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError
         Some(file) => Some(members::read_dynamic(file, &read(file)?)?),
         None => None,
     };
-    if let Some(file) = &draft.logins.file {
-        draft.logins.jaas = read_jaas(file)?;
+    if let Some(file) = &draft.sasl.file {
+        draft.sasl.jaas = read_jaas(file)?;
     }
     let server_id = read_my_id(&draft.config.data_dir)?;
     let config = draft.finish(dynamic, server_id)?;
@@ -86,7 +87,7 @@ fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
     }
     let int = |index: usize, key: &str, min: u32, max: u32| -> Result<Option<u32>, ConfigError> {
         let Some(text) = args.get(index) else { return Ok(None) };
-        let value = RawValue(text).int(min, max);
+        let value = RawConfigValue(text).int(min, max);
         value.map(Some).map_err(|bad| bad.at(&format!("argument {}", index + 1), key, text))
     };
     let port = int(0, "clientPort", 0, u32::from(u16::MAX))?.unwrap_or_default();
@@ -114,7 +115,7 @@ struct ConfigDraft {
     data_log_dir: Option<PathBuf>,
     client_port: Option<u16>,
     client_port_address: Option<String>,
-    /// The TLS client port.
+    /// The TLS client port, from `secureClientPort`.
     secure_client_port: Option<u16>,
     secure_client_port_address: Option<String>,
     /// Key prefixes of disabled features. Ignored keys with these prefixes cause no warning.
@@ -122,16 +123,16 @@ struct ConfigDraft {
     min_session_timeout_ms: Option<u32>,
     max_session_timeout_ms: Option<u32>,
     /// `peerType`. The server list takes precedence over it.
-    peer_type: Option<Role>,
+    peer_type: Option<MemberRole>,
     digest_enabled: bool,
     digest_algorithm: DigestAlgorithm,
     enforce_auth: bool,
-    admin: AdminKeys,
-    logins: SaslKeys,
-    member_logins: QuorumAuthKeys,
+    admin: AdminConfigDraft,
+    sasl: SaslConfigDraft,
+    quorum_auth: QuorumAuthDraft,
     dynamic_config_file: Option<PathBuf>,
     /// The `server.N`, `group.N` and `weight.N` lines of the main file.
-    members: Vec<Property>,
+    members: Vec<PropertyEntry>,
 }
 
 impl ConfigDraft {
@@ -152,16 +153,16 @@ impl ConfigDraft {
             digest_enabled: true,
             digest_algorithm: DigestAlgorithm::default(),
             enforce_auth: false,
-            admin: AdminKeys::default(),
-            logins: SaslKeys::default(),
-            member_logins: QuorumAuthKeys::default(),
+            admin: AdminConfigDraft::default(),
+            sasl: SaslConfigDraft::default(),
+            quorum_auth: QuorumAuthDraft::default(),
             dynamic_config_file: None,
             members: Vec::new(),
         };
         let mut properties = parse_properties(file, bytes)?;
         let in_flags = jvm_flags::settings(flags).into_iter();
         let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));
-        let not_in_file: Vec<Property> = not_in_file.collect();
+        let not_in_file: Vec<PropertyEntry> = not_in_file.collect();
         properties.extend(not_in_file);
         draft.disabled_prefixes = keys::disabled_prefixes(&properties);
         for property in draft.without_duplicates(properties) {
@@ -170,8 +171,8 @@ impl ConfigDraft {
         Ok(draft)
     }
 
-    /// Keeps the last occurrence of each key, and warns about the earlier ones.
-    fn without_duplicates(&mut self, properties: Vec<Property>) -> Vec<Property> {
+    /// Keeps the last occurrence of each key outside the server list, and warns about the earlier ones.
+    fn without_duplicates(&mut self, properties: Vec<PropertyEntry>) -> Vec<PropertyEntry> {
         // Duplicate server keys are kept, so that building the ensemble rejects them.
         let single = properties.iter().filter(|p| !members::is_member_key(&p.key));
         let last: HashMap<String, usize> = single.map(|p| (p.key.clone(), p.line)).collect();
@@ -187,7 +188,7 @@ impl ConfigDraft {
         kept
     }
 
-    fn apply(&mut self, property: Property) -> Result<(), ConfigError> {
+    fn apply(&mut self, property: PropertyEntry) -> Result<(), ConfigError> {
         let origin = self.origin(property.line);
         // A key store or trust store password may legitimately contain `#`.
         let is_store_password = property.key.starts_with("ssl.") && is_secret(&property.key);
@@ -199,11 +200,11 @@ impl ConfigDraft {
             self.members.push(property);
             return Ok(());
         }
-        let verdict = keys::apply(self, &property.key, RawValue(&property.value));
-        self.admin.record(&property, matches!(verdict, Ok(KeyOutcome::Applied)));
-        match verdict.map_err(|bad: InvalidValue| bad.at(&origin, &property.key, &property.value))? {
-            KeyOutcome::Applied => {}
-            KeyOutcome::Ignored(message) => self.warn(&property, message),
+        let outcome = keys::apply(self, &property.key, RawConfigValue(&property.value));
+        self.admin.record(&property, matches!(outcome, Ok(ConfigKeyOutcome::Applied)));
+        match outcome.map_err(|bad: InvalidConfigValue| bad.at(&origin, &property.key, &property.value))? {
+            ConfigKeyOutcome::Applied => {}
+            ConfigKeyOutcome::Ignored(message) => self.warn(&property, message),
         }
         Ok(())
     }
@@ -212,7 +213,7 @@ impl ConfigDraft {
         if line == jvm_flags::NO_LINE { jvm_flags::ORIGIN.to_owned() } else { format!("{}:{line}", self.file) }
     }
 
-    fn warn(&mut self, property: &Property, message: String) {
+    fn warn(&mut self, property: &PropertyEntry, message: String) {
         let (origin, key) = (self.origin(property.line), property.key.clone());
         self.config.warnings.push(ConfigWarning { origin, key, message });
     }
@@ -220,17 +221,17 @@ impl ConfigDraft {
 
 /// Rejects a trailing comment. Java treats it as part of the value, so `dataDir=/data # mine` would name an unintended
 /// directory.
-fn reject_trailing_comment(origin: &str, property: &Property) -> Result<(), ConfigError> {
+fn reject_trailing_comment(origin: &str, property: &PropertyEntry) -> Result<(), ConfigError> {
     let Some(intended) = &property.before_hash else { return Ok(()) };
     let intended = if is_secret(&property.key) { "…" } else { intended };
     let allowed = format!(
         "`{}={intended}`, and the comment on a line of its own; escape a `#` in the value with a backslash",
         property.key
     );
-    Err(InvalidValue::new(allowed).at(origin, &property.key, &property.value))
+    Err(InvalidConfigValue::new(allowed).at(origin, &property.key, &property.value))
 }
 
-fn parse_properties(file: &str, bytes: &[u8]) -> Result<Vec<Property>, ConfigError> {
+fn parse_properties(file: &str, bytes: &[u8]) -> Result<Vec<PropertyEntry>, ConfigError> {
     properties::parse(bytes)
         .map_err(|error| ConfigError::Syntax { origin: format!("{file}:{}", error.line), message: error.message })
 }
@@ -240,10 +241,10 @@ fn read(file: &Path) -> Result<Vec<u8>, ConfigError> {
     fs::read(file).map_err(|source| ConfigError::Read { file: file.to_owned(), source })
 }
 
-fn read_jaas(file: &Path) -> Result<Jaas, ConfigError> {
+fn read_jaas(file: &Path) -> Result<JaasConfig, ConfigError> {
     let syntax_error = |message| ConfigError::Syntax { origin: file.display().to_string(), message };
     let text = String::from_utf8(read(file)?).map_err(|_| syntax_error("the file is not valid UTF-8".to_owned()))?;
-    Jaas::parse(&text).map_err(|error| syntax_error(error.to_string()))
+    JaasConfig::parse(&text).map_err(|error| syntax_error(error.to_string()))
 }
 
 /// Reads the server id from the first line of `dataDir/myid`. A missing file is not an error here, because only
@@ -263,7 +264,7 @@ fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
     let line = text.lines().next().unwrap_or_default().trim();
     match line.parse() {
         Ok(id) => Ok(Some(id)),
-        Err(_) => Err(InvalidValue::new("a number alone in the first line, such as 1").at(
+        Err(_) => Err(InvalidConfigValue::new("a number alone in the first line, such as 1").at(
             &format!("{}:1", file.display()),
             "myid",
             line,

@@ -3,24 +3,24 @@
 use std::path::Path;
 
 use super::ConfigDraft;
-use super::values::{KeySetter, put};
+use super::values::{ConfigKeySetter, put};
 use crate::security::sasl::JaasError;
-use crate::server::config::{ConfigError, QuorumAuth, QuorumAuthMechanism};
+use crate::server::config::{ConfigError, QuorumAuthConfig, QuorumAuthMechanism};
 
 /// The `quorum.auth.*` keys and their setters, in the format of [`super::keys`].
 #[rustfmt::skip]
-pub(super) const QUORUM_AUTH_KEYS: &[(&str, KeySetter)] = &[
-    ("quorum.auth.enableSasl", |d, v| put(&mut d.member_logins.enabled, v.boolean())),
-    ("quorum.auth.learnerRequireSasl", |d, v| put(&mut d.member_logins.authenticate_outgoing, v.boolean())),
-    ("quorum.auth.serverRequireSasl", |d, v| put(&mut d.member_logins.is_required, v.boolean())),
-    ("quorum.auth.server.saslLoginContext", |d, v| put(&mut d.member_logins.server_section, v.text().map(Some))),
-    ("quorum.auth.learner.saslLoginContext", |d, v| put(&mut d.member_logins.learner_section, v.text().map(Some))),
-    ("quorum.auth.kerberos.servicePrincipal", |d, v| put(&mut d.member_logins.service_principal, v.text().map(Some))),
+pub(super) const QUORUM_AUTH_KEYS: &[(&str, ConfigKeySetter)] = &[
+    ("quorum.auth.enableSasl", |d, v| put(&mut d.quorum_auth.enabled, v.boolean())),
+    ("quorum.auth.learnerRequireSasl", |d, v| put(&mut d.quorum_auth.authenticate_outgoing, v.boolean())),
+    ("quorum.auth.serverRequireSasl", |d, v| put(&mut d.quorum_auth.is_required, v.boolean())),
+    ("quorum.auth.server.saslLoginContext", |d, v| put(&mut d.quorum_auth.server_section, v.text().map(Some))),
+    ("quorum.auth.learner.saslLoginContext", |d, v| put(&mut d.quorum_auth.learner_section, v.text().map(Some))),
+    ("quorum.auth.kerberos.servicePrincipal", |d, v| put(&mut d.quorum_auth.service_principal, v.text().map(Some))),
 ];
 
 /// Values of the `quorum.auth.*` keys, before validation.
 #[derive(Default)]
-pub(super) struct QuorumAuthKeys {
+pub(super) struct QuorumAuthDraft {
     enabled: bool,
     authenticate_outgoing: bool,
     is_required: bool,
@@ -32,8 +32,8 @@ pub(super) struct QuorumAuthKeys {
 impl ConfigDraft {
     /// Derives the settings for authentication between members. Each switch requires the previous one: `enableSasl`,
     /// then `learnerRequireSasl`, then `serverRequireSasl`.
-    pub(super) fn member_logins(&self) -> Result<Option<QuorumAuth>, ConfigError> {
-        let keys = &self.member_logins;
+    pub(super) fn build_quorum_auth(&self) -> Result<Option<QuorumAuthConfig>, ConfigError> {
+        let keys = &self.quorum_auth;
         for (key, is_on, needs, is_met) in [
             ("quorum.auth.learnerRequireSasl", keys.authenticate_outgoing, "quorum.auth.enableSasl", keys.enabled),
             (
@@ -52,22 +52,22 @@ impl ConfigDraft {
         if !keys.enabled {
             return Ok(None);
         }
-        let Some(file) = &self.logins.file else {
+        let Some(file) = &self.sasl.file else {
             return Err(self.contradiction(
-                "quorum.auth.enableSasl=true, and there are no passwords: name the JAAS file with the sections QuorumServer and QuorumLearner, \
-                 such as java.security.auth.login.config=/etc/zookeeper/jaas.conf",
+                "quorum.auth.enableSasl=true, and there are no passwords: name the JAAS file with the sections \
+                 QuorumServer and QuorumLearner, such as java.security.auth.login.config=/etc/zookeeper/jaas.conf",
             ));
         };
-        let mechanism = self.member_mechanism(file)?;
-        Ok(Some(QuorumAuth {
+        let mechanism = self.quorum_auth_mechanism(file)?;
+        Ok(Some(QuorumAuthConfig {
             mechanism,
             authenticate_outgoing: keys.authenticate_outgoing,
             is_required: keys.is_required,
         }))
     }
 
-    fn member_mechanism(&self, file: &Path) -> Result<QuorumAuthMechanism, ConfigError> {
-        let (keys, jaas) = (&self.member_logins, &self.logins.jaas);
+    fn quorum_auth_mechanism(&self, file: &Path) -> Result<QuorumAuthMechanism, ConfigError> {
+        let (keys, jaas) = (&self.quorum_auth, &self.sasl.jaas);
         let server = keys.server_section.as_deref().unwrap_or("QuorumServer");
         let learner = keys.learner_section.as_deref().unwrap_or("QuorumLearner");
         let Some((server, learner)) = self.kerberos(server)?.zip(self.kerberos(learner)?) else {
@@ -82,7 +82,8 @@ impl ConfigDraft {
         };
         if self.kerberos_for_clients()?.is_some_and(|for_clients| for_clients.keytab != server.keytab) {
             return Err(self.contradiction(
-                "the JAAS sections Server and QuorumServer name different files as keyTab, but a process can use only one: merge them with ktutil",
+                "the JAAS sections Server and QuorumServer name different files as keyTab, but a process can use \
+                 only one: merge them with ktutil",
             ));
         }
         let learner = learner.server_principal(keys.service_principal.as_deref().unwrap_or("zkquorum/localhost"));

@@ -6,10 +6,10 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::security::sasl::Users;
+use crate::security::sasl::SaslUsers;
 use crate::security::tls::{CertificateStore, ClientAuth};
 use crate::server::config::sasl::SaslConfig;
-use crate::server::config::{CertificateId, FourLetterWords, PurgeInterval};
+use crate::server::config::{CertificateIdField, FourLetterWhitelist, PurgeInterval};
 use crate::state::auth::DigestAlgorithm;
 use crate::storage::snapshot::Compression;
 
@@ -34,7 +34,7 @@ fn debug_output_contains_no_password() {
     );
 }
 
-/// The input is ZooKeeper's `zoo_sample.cfg`.
+/// The settings in ZooKeeper's `zoo_sample.cfg` are read, and all other settings keep their defaults.
 #[test]
 fn reads_zookeeper_sample_config() {
     let config =
@@ -50,9 +50,9 @@ fn reads_zookeeper_sample_config() {
     assert_eq!(config, expected);
 }
 
-type Change = fn(&mut ServerConfig);
+type ConfigMutator = fn(&mut ServerConfig);
 
-fn assert_each_sets_only_its_field(table: &[(&str, Change)]) {
+fn assert_each_sets_only_its_field(table: &[(&str, ConfigMutator)]) {
     let blank = read_text("dataDir=/d").unwrap();
     for (text, change) in table {
         let mut expected = blank.clone();
@@ -75,7 +75,7 @@ fn every_tls_key_sets_its_own_field() {
         ("netty.server.outstandingHandshake.limit=-1", |_| ()),
         ("netty.server.outstandingHandshake.limit=9", |c| c.tls.max_concurrent_handshakes = 9),
         ("X509AuthenticationProvider.superUser=CN=root", |c| c.tls.super_user = Some("CN=root".into())),
-        ("X509AuthenticationProvider.identity=uri", |c| c.tls.certificate_id = CertificateId::Uri),
+        ("X509AuthenticationProvider.identity=uri", |c| c.tls.certificate_id = CertificateIdField::Uri),
         ("sslQuorum=true", |c| c.tls.quorum = true),
         ("portUnification=true", |c| c.tls.quorum_port_unification = true),
         ("ssl.clientAuth=none", |c| c.tls.clients.client_auth = ClientAuth::None),
@@ -90,7 +90,7 @@ fn every_tls_key_sets_its_own_field() {
 /// Each row sets one supported key and expects only the corresponding field to change.
 #[test]
 fn every_key_sets_its_own_field() {
-    let table: &[(&str, Change)] = &[
+    let table: &[(&str, ConfigMutator)] = &[
         ("dataLogDir=/logs", |c| c.data_log_dir = "/logs".into()),
         ("clientPort=2182", |c| c.client_address = Some(([0, 0, 0, 0], 2182).into())),
         ("clientPort=2182\nclientPortAddress=127.0.0.1", |c| c.client_address = Some(([127, 0, 0, 1], 2182).into())),
@@ -120,7 +120,7 @@ fn every_key_sets_its_own_field() {
         ("snapSizeLimitInKb=12", |c| c.snap_size_limit_kb = Some(12)),
         ("fsync.warningthresholdms=20", |c| c.fsync_warning_threshold_ms = 20),
         ("forceSync=no", |c| c.force_sync = false),
-        ("4lw.commands.whitelist=stat, ruok", |c| c.four_letter_words = FourLetterWords::parse("stat,ruok")),
+        ("4lw.commands.whitelist=stat, ruok", |c| c.four_letter_words = FourLetterWhitelist::parse("stat,ruok")),
         ("skipACL=yes", |c| c.auth.skip_acl = true),
         ("extendedTypesEnabled=true", |c| c.extended_types_enabled = true),
         ("enforceQuota=true", |c| c.enforce_quota = true),
@@ -216,9 +216,9 @@ fn bad_value_error_names_file_line_key_and_allowed_values() {
         ("Server.12=a:1:2", "`server.12` as the key"),
         ("a=\\u12", "zoo.cfg:2: \\u must be followed by four"),
     ];
-    for (line, words) in table {
+    for (line, expected) in table {
         let message = read_text(&format!("dataDir=/d\n{line}")).unwrap_err().to_string();
-        assert!(message.contains(words), "{line}: {message}");
+        assert!(message.contains(expected), "{line}: {message}");
     }
 }
 
@@ -266,9 +266,9 @@ fn contradictions_are_refused() {
             "fastleader.minNotificationInterval is 200",
         ),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let message = read_text(&text).unwrap_err().to_string();
-        assert!(message.contains(words), "{text}: {message}");
+        assert!(message.contains(expected), "{text}: {message}");
     }
     for taken in ["clientPort=1", "clientPort=2\nclientPortAddress=127.0.0.1"] {
         let text = format!("dataDir=/d\n{LIMITS}server.1=127.0.0.1:1:2\nserver.2=127.0.0.2:1:2\n{taken}");
@@ -334,10 +334,10 @@ fn warnings_name_the_key_and_its_effect() {
         ("requireClientAuthScheme=sasl", "no version of Apache ZooKeeper reads it"),
         ("dataDir=/e", "zoo.cfg:1: dataDir: set again in line 2"),
     ];
-    for (line, words) in table {
+    for (line, expected) in table {
         let config = read_text(&format!("dataDir=/d\n{line}")).unwrap();
         let warnings: Vec<_> = config.warnings.iter().map(ConfigWarning::to_string).collect();
-        assert!(warnings.len() == 1 && warnings[0].contains(words), "{line}: {warnings:?}");
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{line}: {warnings:?}");
     }
 }
 
@@ -374,15 +374,16 @@ fn read_with_jaas(jaas: &str, lines: &str) -> Result<ServerConfig, ConfigError> 
 
 #[test]
 fn jaas_file_defines_sasl_users() {
-    let users = |list: &[(&'static str, &'static str)]| list.iter().copied().collect::<Users>();
+    let users = |list: &[(&'static str, &'static str)]| list.iter().copied().collect::<SaslUsers>();
     let config = read_with_jaas(JAAS, SASL).unwrap();
     assert_eq!(
         config.sasl.unwrap(),
         SaslConfig { users: users(&[("super", "s"), ("bob", "b")]), ..SaslConfig::default() }
     );
     assert!(config.auth.sasl && config.auth.enforced_schemes.is_empty() && config.warnings.is_empty());
-    let lines = "superUser=bob\nsuperUser.2=ann\nSASLAuthenticationProvider.superPassword=t\nallowSaslFailedClients=true\n\
-                 sessionRequireClientSASLAuth=true\nenforce.auth.schemes=digest\nletAnySaslUserDoX=x";
+    let lines = "superUser=bob\nsuperUser.2=ann\nSASLAuthenticationProvider.superPassword=t\n\
+        allowSaslFailedClients=true\nsessionRequireClientSASLAuth=true\nenforce.auth.schemes=digest\n\
+        letAnySaslUserDoX=x";
     let config = read_with_jaas(JAAS, &format!("{SASL}\n{lines}")).unwrap();
     let sasl = config.sasl.unwrap();
     assert_eq!((sasl.users, sasl.allow_failed), (users(&[("super", "t"), ("bob", "b")]), true));
@@ -419,12 +420,12 @@ fn inadvisable_server_lists_cause_warnings() {
         ("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2", None),
         ("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\npeerType=observer", Some("takes precedence")),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let config = read_as(1, &format!("dataDir=/d\n{LIMITS}{text}")).unwrap();
         let warnings: Vec<_> = config.warnings.iter().map(ConfigWarning::to_string).collect();
-        match words {
+        match expected {
             None => assert!(warnings.is_empty(), "{text}: {warnings:?}"),
-            Some(words) => assert!(warnings.len() == 1 && warnings[0].contains(words), "{text}: {warnings:?}"),
+            Some(expected) => assert!(warnings.len() == 1 && warnings[0].contains(expected), "{text}: {warnings:?}"),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The `zoo.cfg` keys for TLS: the ports that use it, and the `ssl.*` certificate settings.
 
 use super::ConfigDraft;
-use super::values::{InvalidValue, KeyOutcome, KeySetter, MAX_INT, RawValue, put};
+use super::values::{ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, RawConfigValue, put};
 use crate::security::tls::{TlsConfig, java};
-use crate::server::config::CertificateId;
+use crate::server::config::CertificateIdField;
 
 /// The TLS keys outside `ssl.*` and their setters, in the format of [`super::keys`].
 #[rustfmt::skip]
-pub(super) const TLS_KEYS: &[(&str, KeySetter)] = &[
+pub(super) const TLS_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("secureClientPort", |d, v| put(&mut d.secure_client_port, v.port().map(|port| Some(port).filter(|port| *port != 0)))),
     ("secureClientPortAddress", |d, v| put(&mut d.secure_client_port_address, v.text().map(Some))),
     ("client.portUnification", |d, v| put(&mut d.config.tls.client_port_unification, v.boolean())),
@@ -21,18 +21,19 @@ pub(super) const TLS_KEYS: &[(&str, KeySetter)] = &[
     ("sslQuorumReloadCertFiles", |_, v| v.boolean().map(drop)),
 ];
 
-const CERTIFICATE_IDS: [(&str, CertificateId); 2] = [("subject", CertificateId::Subject), ("uri", CertificateId::Uri)];
+const CERTIFICATE_IDS: [(&str, CertificateIdField); 2] =
+    [("subject", CertificateIdField::Subject), ("uri", CertificateIdField::Uri)];
 
 /// Applies an `ssl.*` key to the draft. Returns `None` if `key` is not a known `ssl.*` key.
 pub(super) fn apply(
     draft: &mut ConfigDraft,
     key: &str,
-    value: RawValue<'_>,
-) -> Result<Option<KeyOutcome>, InvalidValue> {
+    value: RawConfigValue<'_>,
+) -> Result<Option<ConfigKeyOutcome>, InvalidConfigValue> {
     let Some((config, name)) = config_of(draft, key) else { return Ok(None) };
-    Ok(match java::set(config, name, value.0).map_err(InvalidValue::new)? {
-        java::PropertyOutcome::Applied => Some(KeyOutcome::Applied),
-        java::PropertyOutcome::Ignored(reason) => Some(KeyOutcome::Ignored(reason.to_owned())),
+    Ok(match java::set(config, name, value.0).map_err(InvalidConfigValue::new)? {
+        java::PropertyOutcome::Applied => Some(ConfigKeyOutcome::Applied),
+        java::PropertyOutcome::Ignored(reason) => Some(ConfigKeyOutcome::Ignored(reason.to_owned())),
         java::PropertyOutcome::Unknown => None,
     })
 }
@@ -54,7 +55,7 @@ fn config_of<'a, 'b>(draft: &'a mut ConfigDraft, key: &'b str) -> Option<(&'a mu
 ///
 /// ZooKeeper treats -1 as unlimited. Menagerie uses its default instead, because a handshake is the most expensive work
 /// that an unauthenticated client can trigger.
-fn handshake_limit(value: RawValue<'_>) -> Result<u32, InvalidValue> {
+fn handshake_limit(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
     let default = crate::server::config::ServerTlsConfig::default().max_concurrent_handshakes;
     Ok(value.int_or_default(1)?.unwrap_or(default).min(MAX_INT))
 }

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use super::ConfigDraft;
-use super::values::InvalidValue;
+use super::values::InvalidConfigValue;
 use crate::server::config::{ConfigError, ConfigWarning, ServerConfig};
 use crate::wire::HostPort;
-use crate::wire::ensemble::{Ensemble, Member};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 
 /// ZooKeeper's minimum for `autopurge.snapRetainCount`, so that a corrupt snapshot is never the only one.
 const MIN_SNAP_RETAIN_COUNT: u32 = 3;
@@ -22,7 +22,7 @@ impl ConfigDraft {
     /// `server_id` the content of `myid`.
     pub(super) fn finish(
         mut self,
-        dynamic: Option<Ensemble>,
+        dynamic: Option<EnsembleConfig>,
         server_id: Option<i64>,
     ) -> Result<ServerConfig, ConfigError> {
         if self.config.data_dir.as_os_str().is_empty() {
@@ -34,7 +34,7 @@ impl ConfigDraft {
         self.config.server_id = server_id;
         self.session_timeouts()?;
         self.check_sizes();
-        self.config.quorum.logins = self.member_logins()?;
+        self.config.quorum.auth = self.build_quorum_auth()?;
         self.config.ensemble = self.take_ensemble(dynamic)?;
         self.check_ensemble()?;
         self.config.client_address = self.client_address()?;
@@ -133,7 +133,7 @@ impl ConfigDraft {
         &self,
         [port_key, host_key]: [&str; 2],
         given: (Option<u16>, &Option<String>),
-        listed: fn(&Member) -> Option<&HostPort>,
+        listed: fn(&ConfiguredMember) -> Option<&HostPort>,
     ) -> Result<Option<SocketAddr>, ConfigError> {
         let given = match given {
             (None, None) => None,
@@ -149,7 +149,8 @@ impl ConfigDraft {
         let listed = self.resolve(&format!("server.{id}"), &client.host, client.port)?;
         match given {
             Some(given) if given != listed => Err(self.contradiction(format!(
-                "{port_key} and {host_key} say {given}, server.{id} says {listed}: they must agree; change or remove one"
+                "{port_key} and {host_key} say {given}, server.{id} says {listed}: they must agree; change or \
+                 remove one"
             ))),
             _ => Ok(Some(listed)),
         }
@@ -158,7 +159,7 @@ impl ConfigDraft {
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let mut addresses = (bare, port).to_socket_addrs().into_iter().flatten();
-        let unresolved = || InvalidValue::new("an address of this machine, or a name that resolves to one");
+        let unresolved = || InvalidConfigValue::new("an address of this machine, or a name that resolves to one");
         addresses.next().ok_or_else(|| unresolved().at(&self.file, key, host))
     }
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use super::ConfigDraft;
 use crate::server::config::ConfigError;
 
-/// The largest value of a Java `int`, the type in which ZooKeeper reads numeric settings.
+/// The largest value of a Java `int`, the type in which ZooKeeper reads most numeric settings.
 pub(super) const MAX_INT: u32 = i32::MAX as u32;
 
 /// The largest `tickTime` for which the default maximum session timeout, 20 ticks, fits in a Java `int`.
@@ -15,9 +15,9 @@ pub(super) const MAX_TICK_MS: u32 = MAX_INT / 20;
 
 /// An invalid value. Holds a description of the allowed values.
 #[derive(Debug)]
-pub(super) struct InvalidValue(String);
+pub(super) struct InvalidConfigValue(String);
 
-impl InvalidValue {
+impl InvalidConfigValue {
     pub(super) fn new(allowed: impl Into<String>) -> Self {
         Self(allowed.into())
     }
@@ -37,68 +37,70 @@ pub(super) fn is_secret(key: &str) -> bool {
 }
 
 /// Splits a comma-separated list.
-pub(super) fn words(value: RawValue<'_>) -> Vec<String> {
+pub(super) fn words(value: RawConfigValue<'_>) -> Vec<String> {
     value.0.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
 /// The unparsed value of a key.
 #[derive(Clone, Copy)]
-pub(super) struct RawValue<'a>(pub(super) &'a str);
+pub(super) struct RawConfigValue<'a>(pub(super) &'a str);
 
-impl RawValue<'_> {
+impl RawConfigValue<'_> {
     /// Parses `true` or `false`, ignoring case.
-    pub(super) fn boolean(self) -> Result<bool, InvalidValue> {
+    pub(super) fn boolean(self) -> Result<bool, InvalidConfigValue> {
         self.keyword(&[("true", true), ("false", false)])
     }
 
     /// Parses `yes` or `no`, ignoring case.
-    pub(super) fn yes_no(self) -> Result<bool, InvalidValue> {
+    pub(super) fn yes_no(self) -> Result<bool, InvalidConfigValue> {
         self.keyword(&[("yes", true), ("no", false)])
     }
 
     /// Parses an integer from `min` to `max`, in decimal or in hexadecimal with a `0x` prefix.
-    pub(super) fn int<T>(self, min: T, max: T) -> Result<T, InvalidValue>
+    pub(super) fn int<T>(self, min: T, max: T) -> Result<T, InvalidConfigValue>
     where
         T: TryFrom<i64> + PartialOrd + Display + Copy,
     {
         let number = self.long().ok().and_then(|number| T::try_from(number).ok());
         let inside = number.filter(|number| (min..=max).contains(number));
-        inside.ok_or_else(|| InvalidValue(format!("a number from {min} to {max}")))
+        inside.ok_or_else(|| InvalidConfigValue(format!("a number from {min} to {max}")))
     }
 
     /// Parses a port number, 0 to 65535.
-    pub(super) fn port(self) -> Result<u16, InvalidValue> {
+    pub(super) fn port(self) -> Result<u16, InvalidConfigValue> {
         self.int(0, u16::MAX)
     }
 
     /// Parses an integer of at least `min`. Returns `None` for -1, which selects the default.
-    pub(super) fn int_or_default(self, min: u32) -> Result<Option<u32>, InvalidValue> {
+    pub(super) fn int_or_default(self, min: u32) -> Result<Option<u32>, InvalidConfigValue> {
         if self.0 == "-1" {
             return Ok(None);
         }
         let number = self.int(min, MAX_INT);
-        number.map(Some).map_err(|InvalidValue(allowed)| InvalidValue(format!("{allowed}, or -1 for the default")))
+        number
+            .map(Some)
+            .map_err(|InvalidConfigValue(allowed)| InvalidConfigValue(format!("{allowed}, or -1 for the default")))
     }
 
     /// Parses a 64-bit integer, in decimal or in hexadecimal with a `0x` prefix.
-    pub(super) fn long(self) -> Result<i64, InvalidValue> {
+    pub(super) fn long(self) -> Result<i64, InvalidConfigValue> {
         let hexadecimal = self.0.strip_prefix("0x").or_else(|| self.0.strip_prefix("0X"));
         let number = match hexadecimal {
             Some(digits) if digits.bytes().all(|byte| byte.is_ascii_hexdigit()) => i64::from_str_radix(digits, 16),
             _ => i64::from_str(self.0),
         };
-        number.map_err(|_| InvalidValue::new("a whole number"))
+        number.map_err(|_| InvalidConfigValue::new("a whole number"))
     }
 
     /// Parses a finite floating-point number.
-    pub(super) fn decimal(self) -> Result<f64, InvalidValue> {
+    pub(super) fn decimal(self) -> Result<f64, InvalidConfigValue> {
         let number = f64::from_str(self.0).ok().filter(|number| number.is_finite());
-        number.ok_or_else(|| InvalidValue::new("a decimal number such as 0.33"))
+        number.ok_or_else(|| InvalidConfigValue::new("a decimal number such as 0.33"))
     }
 
     /// Parses a duration into milliseconds. The unit is ms, s, m, h or d, and defaults to hours. Returns `None`
     /// (disabled) for zero or less.
-    pub(super) fn hours_ms(self) -> Result<Option<u64>, InvalidValue> {
+    pub(super) fn hours_ms(self) -> Result<Option<u64>, InvalidConfigValue> {
         let digits = self.0.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit_ms = match self.0[digits.len()..].trim() {
             "ms" => 1,
@@ -108,31 +110,31 @@ impl RawValue<'_> {
             "d" => 86_400_000,
             _ => 0,
         };
-        let number = RawValue(digits.trim()).long().ok().filter(|_| unit_ms > 0);
+        let number = RawConfigValue(digits.trim()).long().ok().filter(|_| unit_ms > 0);
         let ms = number.and_then(|number| number.checked_mul(unit_ms));
         let ms = ms.ok_or_else(|| {
-            InvalidValue::new("a number of hours, or one with a unit (ms, s, m, h, d), such as 24 or 30m")
+            InvalidConfigValue::new("a number of hours, or one with a unit (ms, s, m, h, d), such as 24 or 30m")
         })?;
         Ok(u64::try_from(ms).ok().filter(|&ms| ms > 0))
     }
 
     /// Parses one of the given keywords, ignoring case.
-    pub(super) fn keyword<T: Copy>(self, words: &[(&str, T)]) -> Result<T, InvalidValue> {
+    pub(super) fn keyword<T: Copy>(self, words: &[(&str, T)]) -> Result<T, InvalidConfigValue> {
         let found = words.iter().find(|(word, _)| self.0.eq_ignore_ascii_case(word));
         found.map(|&(_, meaning)| meaning).ok_or_else(|| {
             let words: Vec<_> = words.iter().map(|(word, _)| *word).collect();
-            InvalidValue(words.join(" or "))
+            InvalidConfigValue(words.join(" or "))
         })
     }
 
     /// Parses a non-empty string.
-    pub(super) fn text(self) -> Result<String, InvalidValue> {
-        if self.0.is_empty() { Err(InvalidValue::new("a value after the key")) } else { Ok(self.0.to_owned()) }
+    pub(super) fn text(self) -> Result<String, InvalidConfigValue> {
+        if self.0.is_empty() { Err(InvalidConfigValue::new("a value after the key")) } else { Ok(self.0.to_owned()) }
     }
 }
 
 /// The outcome of applying a key with a valid value.
-pub(super) enum KeyOutcome {
+pub(super) enum ConfigKeyOutcome {
     /// The value was stored, or it requests the existing behaviour.
     Applied,
     /// The key is ignored. Holds the warning for the operator.
@@ -140,15 +142,15 @@ pub(super) enum KeyOutcome {
 }
 
 /// Parses a value and stores it in the draft.
-pub(super) type KeySetter = fn(&mut ConfigDraft, RawValue<'_>) -> Result<(), InvalidValue>;
+pub(super) type ConfigKeySetter = fn(&mut ConfigDraft, RawConfigValue<'_>) -> Result<(), InvalidConfigValue>;
 
-pub(super) fn put<T>(field: &mut T, value: Result<T, InvalidValue>) -> Result<(), InvalidValue> {
+pub(super) fn put<T>(field: &mut T, value: Result<T, InvalidConfigValue>) -> Result<(), InvalidConfigValue> {
     *field = value?;
     Ok(())
 }
 
 /// Parses a limit where 0 means unlimited.
-pub(super) fn optional_limit(value: RawValue<'_>) -> Result<Option<u32>, InvalidValue> {
+pub(super) fn optional_limit(value: RawConfigValue<'_>) -> Result<Option<u32>, InvalidConfigValue> {
     Ok(Some(value.int(0, MAX_INT)?).filter(|&limit| limit > 0))
 }
 
@@ -171,7 +173,7 @@ mod tests {
             ("99999999999999999999", None),
         ];
         for (text, expected) in table {
-            assert_eq!(RawValue(text).int(0u32, 100).ok(), expected, "{text}");
+            assert_eq!(RawConfigValue(text).int(0u32, 100).ok(), expected, "{text}");
         }
     }
 
@@ -190,16 +192,16 @@ mod tests {
             ("9223372036854775807", None),
         ];
         for (text, expected) in table {
-            assert_eq!(RawValue(text).hours_ms().ok(), expected, "{text}");
+            assert_eq!(RawConfigValue(text).hours_ms().ok(), expected, "{text}");
         }
     }
 
     #[test]
     fn keywords_ignore_case_and_reject_other_values() {
-        assert!(RawValue("TRUE").boolean().unwrap());
-        assert!(!RawValue("No").yes_no().unwrap());
+        assert!(RawConfigValue("TRUE").boolean().unwrap());
+        assert!(!RawConfigValue("No").yes_no().unwrap());
         for bad in ["yes", "1", ""] {
-            assert!(RawValue(bad).boolean().is_err(), "{bad}");
+            assert!(RawConfigValue(bad).boolean().is_err(), "{bad}");
         }
     }
 }

@@ -16,7 +16,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Interval for checking for waiters after the grace period.
 const WAITER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct HandshakeLimiter {
+pub(super) struct TlsHandshakeLimiter {
     max_total: usize,
     all: Arc<Semaphore>,
     max_per_address: usize,
@@ -24,16 +24,16 @@ pub(super) struct HandshakeLimiter {
 }
 
 /// A permit for one TLS handshake, released on drop.
-pub(super) struct HandshakePermit<'a> {
-    handshakes: &'a HandshakeLimiter,
+pub(super) struct TlsHandshakePermit<'a> {
+    limiter: &'a TlsHandshakeLimiter,
     address: IpAddr,
     permits: Option<(OwnedSemaphorePermit, OwnedSemaphorePermit)>,
 }
 
-impl HandshakeLimiter {
+impl TlsHandshakeLimiter {
     pub(super) fn new(max_total: usize) -> Self {
         let max_per_address = (max_total / PER_ADDRESS_DIVISOR).max(1);
-        HandshakeLimiter {
+        TlsHandshakeLimiter {
             max_total,
             all: Arc::new(Semaphore::new(max_total)),
             max_per_address,
@@ -47,11 +47,11 @@ impl HandshakeLimiter {
     }
 
     /// Waits for a handshake permit. Cancel safe.
-    pub(super) async fn acquire(&self, address: IpAddr) -> HandshakePermit<'_> {
+    pub(super) async fn acquire(&self, address: IpAddr) -> TlsHandshakePermit<'_> {
         let per_address =
             Arc::clone(self.lock().entry(address).or_insert_with(|| Arc::new(Semaphore::new(self.max_per_address))));
         // Create the guard before waiting, so that its `Drop` cleans up the address entry on cancellation too.
-        let mut guard = HandshakePermit { handshakes: self, address, permits: None };
+        let mut guard = TlsHandshakePermit { limiter: self, address, permits: None };
         // Acquire the per-address permit first, so that one address cannot fill the global wait queue.
         let own = per_address.acquire_owned().await;
         let all = Arc::clone(&self.all).acquire_owned().await;
@@ -65,14 +65,14 @@ impl HandshakeLimiter {
     }
 }
 
-impl HandshakePermit<'_> {
+impl TlsHandshakePermit<'_> {
     /// Completes once the grace period has passed and another handshake is waiting for this permit.
     pub(super) async fn preempted(&self) {
         tokio::time::sleep(GRACE_PERIOD).await;
         // The semaphore's `Arc` has one reference for its owner, one per permit and one per waiter.
         let has_queue =
             |permit: &OwnedSemaphorePermit, capacity: usize| Arc::strong_count(permit.semaphore()) > 1 + capacity;
-        let HandshakeLimiter { max_total, max_per_address, .. } = *self.handshakes;
+        let TlsHandshakeLimiter { max_total, max_per_address, .. } = *self.limiter;
         while !self
             .permits
             .as_ref()
@@ -83,10 +83,10 @@ impl HandshakePermit<'_> {
     }
 }
 
-impl Drop for HandshakePermit<'_> {
+impl Drop for TlsHandshakePermit<'_> {
     fn drop(&mut self) {
         self.permits = None;
-        let mut by_address = self.handshakes.lock();
+        let mut by_address = self.limiter.lock();
         // Waiters also hold a reference, so a count of 1 means that the address is unused.
         if by_address.get(&self.address).is_some_and(|per_address| Arc::strong_count(per_address) == 1) {
             by_address.remove(&self.address);
@@ -100,13 +100,13 @@ mod tests {
 
     const SHORT_TIMEOUT: Duration = Duration::from_millis(20);
 
-    async fn can_acquire(handshakes: &HandshakeLimiter, last: u8) -> bool {
+    async fn can_acquire(handshakes: &TlsHandshakeLimiter, last: u8) -> bool {
         tokio::time::timeout(SHORT_TIMEOUT, handshakes.acquire(IpAddr::from([10, 0, 0, last]))).await.is_ok()
     }
 
     #[tokio::test(start_paused = true)]
     async fn per_address_limit_applies_and_idle_entries_are_removed() {
-        let handshakes = HandshakeLimiter::new(8);
+        let handshakes = TlsHandshakeLimiter::new(8);
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let held = [handshakes.acquire(one).await, handshakes.acquire(one).await];
         assert!(!can_acquire(&handshakes, 1).await && can_acquire(&handshakes, 2).await);
@@ -121,7 +121,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_handshake_is_preempted_only_by_a_waiter() {
         for (capacity, other) in [(1, [10, 0, 0, 2]), (4, [10, 0, 0, 1])] {
-            let handshakes = HandshakeLimiter::new(capacity);
+            let handshakes = TlsHandshakeLimiter::new(capacity);
             let held = handshakes.acquire(IpAddr::from([10, 0, 0, 1])).await;
             assert!(tokio::time::timeout(10 * GRACE_PERIOD, held.preempted()).await.is_err());
             let began = tokio::time::Instant::now();
@@ -133,7 +133,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn total_limit_applies_across_addresses() {
-        let handshakes = HandshakeLimiter::new(2);
+        let handshakes = TlsHandshakeLimiter::new(2);
         let held = [
             handshakes.acquire(IpAddr::from([10, 0, 0, 1])).await,
             handshakes.acquire(IpAddr::from([10, 0, 0, 2])).await,

@@ -8,9 +8,9 @@ mod off;
 mod on;
 
 #[cfg(not(feature = "tls"))]
-pub(crate) use off::ClientTls;
+pub(crate) use off::ClientTlsAcceptor;
 #[cfg(feature = "tls")]
-pub(crate) use on::ClientTls;
+pub(crate) use on::ClientTlsAcceptor;
 #[cfg(all(feature = "tls", feature = "admin"))]
 pub(crate) use on::{TLS_HANDSHAKE_BYTE, ids};
 

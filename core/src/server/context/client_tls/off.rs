@@ -10,9 +10,9 @@ use crate::security::tls::TlsError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
 /// An uninhabited stand-in for the client TLS acceptor.
-pub(crate) struct ClientTls(Infallible);
+pub(crate) struct ClientTlsAcceptor(Infallible);
 
-impl ClientTls {
+impl ClientTlsAcceptor {
     /// Returns `None`, because TLS is not compiled in.
     ///
     /// # Errors

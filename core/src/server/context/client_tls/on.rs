@@ -9,10 +9,10 @@ use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-use super::handshake_limiter::HandshakeLimiter;
+use super::handshake_limiter::TlsHandshakeLimiter;
 use super::{AcceptedConnection, TlsMode};
 use crate::security::tls::{ReloadingAcceptor, TlsFailure, certificate_identity, certificate_matches_peer};
-use crate::server::config::CertificateId;
+use crate::server::config::CertificateIdField;
 use crate::server::context::socket::ClientSocket;
 use crate::server::telemetry::audit::{self, AuditRecord};
 use crate::server::{ServerConfig, ServerContext, ServerError};
@@ -22,13 +22,13 @@ use crate::wire::{ErrorCode, Id};
 pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The TLS acceptor for client connections.
-pub(crate) struct ClientTls {
+pub(crate) struct ClientTlsAcceptor {
     acceptor: ReloadingAcceptor,
-    handshakes: HandshakeLimiter,
+    handshakes: TlsHandshakeLimiter,
 }
 
 /// The reason a TLS handshake did not complete.
-enum HandshakeError {
+enum TlsHandshakeError {
     /// The client disconnected or timed out.
     Abandoned,
     /// The handshake timed out waiting for a permit, or was preempted by a waiting handshake.
@@ -36,7 +36,7 @@ enum HandshakeError {
     Failed(io::Error),
 }
 
-impl ClientTls {
+impl ClientTlsAcceptor {
     /// Loads the certificates, blocking on file I/O. Returns `None` if client TLS is not configured.
     ///
     /// # Errors
@@ -47,9 +47,9 @@ impl ClientTls {
         }
         let acceptor =
             ReloadingAcceptor::new(&config.tls.clients).map_err(|error| ServerError::Tls { prefix: "ssl", error })?;
-        Ok(Some(ClientTls {
+        Ok(Some(ClientTlsAcceptor {
             acceptor,
-            handshakes: HandshakeLimiter::new(config.tls.max_concurrent_handshakes as usize),
+            handshakes: TlsHandshakeLimiter::new(config.tls.max_concurrent_handshakes as usize),
         }))
     }
 
@@ -75,20 +75,24 @@ impl ClientTls {
                 }
                 return Some(opened);
             }
-            Err(HandshakeError::Abandoned) => {
+            Err(TlsHandshakeError::Abandoned) => {
                 tracing::info!(%remote, "closing a connection that did not finish its TLS handshake");
             }
-            Err(HandshakeError::LimitExceeded) => {
+            Err(TlsHandshakeError::LimitExceeded) => {
                 metrics.tls_handshakes_exceeded.add(1);
-                tracing::warn!(%remote, "closing a connection: too many TLS handshakes are in progress (netty.server.outstandingHandshake.limit)");
+                tracing::warn!(
+                    %remote,
+                    "closing a connection: too many TLS handshakes are in progress \
+                     (netty.server.outstandingHandshake.limit)"
+                );
             }
-            Err(HandshakeError::Failed(error)) => {
+            Err(TlsHandshakeError::Failed(error)) => {
                 metrics.tls_handshakes_failed.add(1);
                 if TlsFailure::from_io_error(&error).is_some_and(is_certificate_failure) {
                     audit_login(context, remote, "", audit::AuditOutcome::Failure(ErrorCode::AuthFailed));
                 }
-                let why = TlsFailure::describe(&error);
-                tracing::warn!(%remote, "refusing a client's TLS handshake: {why}");
+                let reason = TlsFailure::describe(&error);
+                tracing::warn!(%remote, "refusing a client's TLS handshake: {reason}");
             }
         }
         None
@@ -100,12 +104,12 @@ impl ClientTls {
         stream: TcpStream,
         remote: SocketAddr,
         tls_mode: TlsMode,
-    ) -> Result<AcceptedConnection, HandshakeError> {
+    ) -> Result<AcceptedConnection, TlsHandshakeError> {
         // One deadline covers all steps, so a slow client gets no more time than a silent one.
         let deadline = Instant::now() + Duration::from_millis(context.config.sessionless_cnxn_timeout_ms.into());
         // Wait for the first byte before taking a permit, so that idle connections hold none.
         let starts_with_tls =
-            timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| HandshakeError::Abandoned)??;
+            timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| TlsHandshakeError::Abandoned)??;
         if tls_mode == TlsMode::Unified && !starts_with_tls {
             return Ok(AcceptedConnection {
                 socket: ClientSocket::Plain(stream),
@@ -115,13 +119,13 @@ impl ClientTls {
         }
         let permit = timeout_at(deadline, self.handshakes.acquire(remote.ip()))
             .await
-            .map_err(|_| HandshakeError::LimitExceeded)?;
+            .map_err(|_| TlsHandshakeError::LimitExceeded)?;
         let opened = tokio::select! {
             biased;
-            accepted = timeout_at(deadline, self.accept(context, stream, remote)) => accepted.map_err(|_| HandshakeError::Abandoned)?,
-            () = permit.preempted() => return Err(HandshakeError::LimitExceeded),
+            accepted = timeout_at(deadline, self.accept(context, stream, remote)) => accepted.map_err(|_| TlsHandshakeError::Abandoned)?,
+            () = permit.preempted() => return Err(TlsHandshakeError::LimitExceeded),
         };
-        opened.map_err(HandshakeError::Failed)
+        opened.map_err(TlsHandshakeError::Failed)
     }
 
     async fn accept(
@@ -138,7 +142,8 @@ impl ClientTls {
         {
             audit_login(context, remote, "", audit::AuditOutcome::Failure(ErrorCode::AuthFailed));
             return Err(io::Error::other(
-                "the client certificate does not match the client's address: fix it, or set ssl.clientHostnameVerification=false",
+                "the client certificate does not match the client's address: fix it, or set \
+                 ssl.clientHostnameVerification=false",
             ));
         }
         Ok(AcceptedConnection {
@@ -165,11 +170,11 @@ fn is_certificate_failure(failure: TlsFailure) -> bool {
     matches!(failure, NoCertificate | OutOfDate | Revoked | UnknownIssuer | WrongName | WrongPurpose)
 }
 
-async fn starts_with_tls(stream: &TcpStream) -> Result<bool, HandshakeError> {
+async fn starts_with_tls(stream: &TcpStream) -> Result<bool, TlsHandshakeError> {
     let mut first = [0];
     match stream.peek(&mut first).await {
         Ok(1..) => Ok(first == [TLS_HANDSHAKE_BYTE]),
-        _ => Err(HandshakeError::Abandoned),
+        _ => Err(TlsHandshakeError::Abandoned),
     }
 }
 
@@ -177,7 +182,7 @@ async fn starts_with_tls(stream: &TcpStream) -> Result<bool, HandshakeError> {
 pub(crate) fn ids(context: &ServerContext, presented: Option<&CertificateDer<'_>>) -> Vec<Id> {
     let Some(certificate) = presented else { return Vec::new() };
     let tls = &context.config.tls;
-    let Some(name) = certificate_identity(certificate, tls.certificate_id == CertificateId::Uri) else {
+    let Some(name) = certificate_identity(certificate, tls.certificate_id == CertificateIdField::Uri) else {
         return Vec::new();
     };
     let mut ids = vec![Id::new("x509", name.clone())];

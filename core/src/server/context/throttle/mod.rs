@@ -10,4 +10,4 @@ use crate::server::config::{SessionThrottleConfig, ThrottleConfig};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{MemoryBudget, MemoryReservation};
 pub(crate) use new_sessions::{ConnectKind, SessionThrottle};
-pub(crate) use requests::{PermitWaiter, RequestThrottle, ThrottleDecision, WritePermit};
+pub(crate) use requests::{ThrottleDecision, WritePermit, WritePermitWaiter, WriteThrottle};

@@ -18,38 +18,38 @@ pub(crate) enum ConnectKind {
 #[derive(Debug)]
 pub(crate) struct SessionThrottle {
     config: SessionThrottleConfig,
-    state: Mutex<BucketState>,
+    state: Mutex<TokenBucketState>,
 }
 
 #[derive(Debug)]
-struct BucketState {
+struct TokenBucketState {
     tokens: u64,
-    filled_ms: u64,
+    last_refill_ms: u64,
     drop_probability: f64,
-    frozen_ms: u64,
+    last_adjusted_ms: u64,
 }
 
 impl SessionThrottle {
     /// Creates a throttle with a full bucket.
     pub(crate) fn new(config: SessionThrottleConfig) -> Self {
         let tokens = config.tokens.map_or(0, u64::from);
-        let state = BucketState { tokens, filled_ms: 0, drop_probability: 0.0, frozen_ms: 0 };
+        let state = TokenBucketState { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
         SessionThrottle { config, state: Mutex::new(state) }
     }
 
-    /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `chance` is a random
+    /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `random` is a random
     /// number in `0.0..1.0`.
-    pub(crate) fn admit(&self, weight: ConnectKind, now_ms: u64, chance: f64) -> bool {
+    pub(crate) fn admit(&self, kind: ConnectKind, now_ms: u64, random: f64) -> bool {
         let Some(capacity) = self.config.tokens.map(u64::from) else { return true };
         let mut state = self.lock();
         self.fill(&mut state, capacity, now_ms);
         if let Some(freeze_ms) = self.config.freeze_time_ms.map(u64::from) {
             self.adjust(&mut state, capacity, now_ms, freeze_ms);
-            if chance < state.drop_probability {
+            if random < state.drop_probability {
                 return false;
             }
         }
-        let cost = self.cost(weight);
+        let cost = self.cost(kind);
         if state.tokens < cost {
             return false;
         }
@@ -67,24 +67,24 @@ impl SessionThrottle {
         self.lock().drop_probability
     }
 
-    fn cost(&self, weight: ConnectKind) -> u64 {
-        match weight {
+    fn cost(&self, kind: ConnectKind) -> u64 {
+        match kind {
             _ if !self.config.weight_enabled => 1,
             ConnectKind::Open => self.config.global_session_weight.into(),
             ConnectKind::Renew => self.config.renew_session_weight.into(),
         }
     }
 
-    fn fill(&self, state: &mut BucketState, capacity: u64, now_ms: u64) {
-        let every_ms = u64::from(self.config.fill_time_ms.max(1));
-        let times = now_ms.saturating_sub(state.filled_ms) / every_ms;
-        state.tokens = state.tokens.saturating_add(times.saturating_mul(self.config.fill_count.into())).min(capacity);
+    fn fill(&self, state: &mut TokenBucketState, capacity: u64, now_ms: u64) {
+        let interval_ms = u64::from(self.config.fill_time_ms.max(1));
+        let refills = now_ms.saturating_sub(state.last_refill_ms) / interval_ms;
+        state.tokens = state.tokens.saturating_add(refills.saturating_mul(self.config.fill_count.into())).min(capacity);
         // Carry the partial interval over to the next refill.
-        state.filled_ms += times * every_ms;
+        state.last_refill_ms += refills * interval_ms;
     }
 
-    fn adjust(&self, state: &mut BucketState, capacity: u64, now_ms: u64, freeze_ms: u64) {
-        if now_ms.saturating_sub(state.frozen_ms) <= freeze_ms {
+    fn adjust(&self, state: &mut TokenBucketState, capacity: u64, now_ms: u64, freeze_ms: u64) {
+        if now_ms.saturating_sub(state.last_adjusted_ms) <= freeze_ms {
             return;
         }
         let used = capacity - state.tokens;
@@ -94,10 +94,10 @@ impl SessionThrottle {
         } else if used <= decrease_threshold {
             state.drop_probability = (state.drop_probability - self.config.drop_decrease).max(0.0);
         }
-        state.frozen_ms = now_ms;
+        state.last_adjusted_ms = now_ms;
     }
 
-    fn lock(&self) -> MutexGuard<'_, BucketState> {
+    fn lock(&self) -> MutexGuard<'_, TokenBucketState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Limits the number and total size of in-flight writes, and decides the fate of writes that waited too long.
+//! Limits the number and total size of in-flight writes, and decides whether a write that waited too long still runs.
 //!
 //! Reads are not throttled. Permits are granted in FIFO order and released when the write is answered or its connection
 //! closes. A heavy writer therefore gets backpressure, and the leader never buffers more than the sum of all members'
@@ -17,7 +17,7 @@ const MAX_INFLIGHT_BYTES: usize = 32 << 20;
 
 /// The server-wide limit on in-flight writes.
 #[derive(Debug)]
-pub(crate) struct RequestThrottle {
+pub(crate) struct WriteThrottle {
     request_permits: Option<Arc<Semaphore>>,
     /// One permit per byte of unused write budget.
     byte_permits: Arc<Semaphore>,
@@ -31,7 +31,7 @@ pub(crate) struct RequestThrottle {
 /// A permit for one in-flight write, released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct WritePermit {
-    /// `None` if the number of writes is unlimited.
+    /// The permit that counts this write against `request_throttle_max_requests`. `None` if that limit is not set.
     permit: Option<OwnedSemaphorePermit>,
     bytes: Option<OwnedSemaphorePermit>,
 }
@@ -63,7 +63,7 @@ pub(crate) enum ThrottleDecision {
 
 /// One connection's position in the wait queue for write permits.
 #[derive(Debug)]
-pub(crate) struct PermitWaiter {
+pub(crate) struct WritePermitWaiter {
     request_permits: Option<(Arc<Semaphore>, PollSemaphore)>,
     byte_permits: (Arc<Semaphore>, PollSemaphore),
     share: usize,
@@ -73,9 +73,9 @@ pub(crate) struct PermitWaiter {
     waiting: Option<u32>,
 }
 
-impl RequestThrottle {
+impl WriteThrottle {
     pub(crate) fn new(config: &ThrottleConfig) -> Self {
-        RequestThrottle {
+        WriteThrottle {
             byte_permits: Arc::new(Semaphore::new(MAX_INFLIGHT_BYTES)),
             share: MAX_INFLIGHT_BYTES,
             request_permits: config.max_requests.map(|limit| Arc::new(Semaphore::new(limit as usize))),
@@ -88,17 +88,24 @@ impl RequestThrottle {
     /// Divides the byte budget among `members` servers, because the leader buffers the writes of all of them.
     pub(crate) fn shared_among(self, members: usize) -> Self {
         let share = MAX_INFLIGHT_BYTES / members.max(1);
-        RequestThrottle { byte_permits: Arc::new(Semaphore::new(share)), share, ..self }
+        WriteThrottle { byte_permits: Arc::new(Semaphore::new(share)), share, ..self }
     }
 
     /// Creates the permit waiter for a new connection.
-    pub(crate) fn waiter(&self) -> PermitWaiter {
+    pub(crate) fn waiter(&self) -> WritePermitWaiter {
         let pollable = |request_permits: &Arc<Semaphore>| {
             (Arc::clone(request_permits), PollSemaphore::new(Arc::clone(request_permits)))
         };
         let (request_permits, byte_permits) =
             (self.request_permits.as_ref().map(pollable), pollable(&self.byte_permits));
-        PermitWaiter { request_permits, byte_permits, share: self.share, ready: None, ready_bytes: None, waiting: None }
+        WritePermitWaiter {
+            request_permits,
+            byte_permits,
+            share: self.share,
+            ready: None,
+            ready_bytes: None,
+            waiting: None,
+        }
     }
 
     /// Decides how to handle a write that waited `waited_ms` for its permit.
@@ -113,9 +120,9 @@ impl RequestThrottle {
     }
 }
 
-impl PermitWaiter {
-    /// Tries to acquire a permit for a write of `bytes` bytes. On `None`, wait with [`PermitWaiter::ready`] and retry.
-    /// A write larger than the whole budget waits until no other write is in flight.
+impl WritePermitWaiter {
+    /// Tries to acquire a permit for a write of `bytes` bytes. On `None`, wait with [`WritePermitWaiter::ready`] and
+    /// retry. A write larger than the whole budget waits until no other write is in flight.
     pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
         let bytes = u32::try_from(bytes.min(self.share)).unwrap_or(u32::MAX).max(1);
         self.waiting = Some(bytes);
@@ -136,7 +143,7 @@ impl PermitWaiter {
         self.waiting.is_some()
     }
 
-    /// Waits until a permit is available for the next [`PermitWaiter::try_acquire`]. Cancel safe: the queue
+    /// Waits until a permit is available for the next [`WritePermitWaiter::try_acquire`]. Cancel safe: the queue
     /// position is kept.
     pub(crate) async fn ready(&mut self) {
         let Some(bytes) = self.waiting else { return };
@@ -160,7 +167,7 @@ mod tests {
 
     #[tokio::test]
     async fn permits_are_limited_and_granted_in_fifo_order() {
-        let throttle = RequestThrottle::new(&ThrottleConfig { max_requests: Some(1), ..Default::default() });
+        let throttle = WriteThrottle::new(&ThrottleConfig { max_requests: Some(1), ..Default::default() });
         let (mut first, mut second, mut third) = (throttle.waiter(), throttle.waiter(), throttle.waiter());
         let write_permit = first.try_acquire(1).unwrap();
         assert!(second.try_acquire(1).is_none() && second.is_waiting());
@@ -175,20 +182,20 @@ mod tests {
     }
 
     /// Polls briefly for a permit.
-    async fn poll_briefly(queue: &mut PermitWaiter) -> Option<()> {
-        tokio::time::timeout(std::time::Duration::from_millis(1), queue.ready()).await.ok()
+    async fn poll_briefly(waiter: &mut WritePermitWaiter) -> Option<()> {
+        tokio::time::timeout(std::time::Duration::from_millis(1), waiter.ready()).await.ok()
     }
 
     #[test]
     fn permits_are_immediate_without_a_limit() {
-        let mut queue = RequestThrottle::new(&ThrottleConfig::default()).waiter();
-        assert!((0..10_000).all(|_| queue.try_acquire(1).is_some()));
+        let mut waiter = WriteThrottle::new(&ThrottleConfig::default()).waiter();
+        assert!((0..10_000).all(|_| waiter.try_acquire(1).is_some()));
     }
 
     /// Regression test: 200 clients that each wrote 1 MB made the leader drop both followers.
     #[tokio::test]
     async fn inflight_bytes_are_limited_and_an_oversized_write_runs_alone() {
-        let throttle = RequestThrottle::new(&ThrottleConfig::default()).shared_among(3);
+        let throttle = WriteThrottle::new(&ThrottleConfig::default()).shared_among(3);
         let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
         let large = MAX_INFLIGHT_BYTES / 3 - 10;
         let write_permit = first.try_acquire(large).unwrap();
@@ -206,13 +213,13 @@ mod tests {
     #[test]
     fn delayed_write_is_refused_or_marked_stale() {
         let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
-        let throttle = RequestThrottle::new(&config);
+        let throttle = WriteThrottle::new(&config);
         assert_eq!(throttle.decide(10, 5, true), ThrottleDecision::Execute);
         assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Refuse);
         assert_eq!(throttle.decide(11, 5, false), ThrottleDecision::Execute);
-        let throttle = RequestThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
+        let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
         assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::DropStale);
-        let throttle = RequestThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
+        let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
         assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Stale);
     }
 }

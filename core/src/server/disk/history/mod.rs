@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use crate::server::config::directories::disk;
-use crate::server::mailbox::{Event, Mailbox};
-use crate::storage::{self, LogRange};
+use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::storage::{self, LogRangeIterator};
 use crate::wire::Zxid;
-use crate::zab::{Input, LinkId, LogEntry};
+use crate::zab::{LinkId, LogEntry, ZabInput};
 
 /// Maximum size of one chunk, in bytes and in transactions.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -25,7 +25,7 @@ pub(crate) struct LogLocation {
 
 /// A request for the transactions in the range `(after, through]`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HistoryRequest {
+pub(crate) struct LogRangeRequest {
     pub(crate) after: Zxid,
     pub(crate) through: Zxid,
     /// The number of bytes above which the learner gets a snapshot instead. `None` means unlimited.
@@ -33,32 +33,32 @@ pub(crate) struct HistoryRequest {
 }
 
 /// The log reader threads, one per learner link.
-pub(crate) struct HistoryReaders {
+pub(crate) struct LogHistoryReaders {
     location: LogLocation,
-    events: Mailbox,
-    running: BTreeMap<LinkId, Sender<HistoryRequest>>,
+    events: LoopEventSender,
+    running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
 }
 
-impl HistoryReaders {
-    pub(crate) fn new(location: LogLocation, events: Mailbox) -> Self {
-        HistoryReaders { location, events, running: BTreeMap::new() }
+impl LogHistoryReaders {
+    pub(crate) fn new(location: LogLocation, events: LoopEventSender) -> Self {
+        LogHistoryReaders { location, events, running: BTreeMap::new() }
     }
 
     /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
-    pub(crate) fn read(&mut self, link: LinkId, request: HistoryRequest) {
+    pub(crate) fn read(&mut self, link: LinkId, request: LogRangeRequest) {
         if self.running.get(&link).is_some_and(|reader| reader.send(request).is_ok()) {
             return;
         }
         let (sender, requests) = mpsc::channel();
         let (location, events) = (self.location.clone(), self.events.clone());
-        let reader = HistoryReader { link, location, events, requests, open: None, sent_bytes: 0 };
+        let reader = LogHistoryReader { link, location, events, requests, open: None, sent_bytes: 0 };
         let thread = std::thread::Builder::new().name("menagerie-history".to_owned()).spawn(move || reader.run());
         match thread {
             // The new thread is waiting for requests, so this send should succeed.
             Ok(_) if sender.send(request).is_ok() => {
                 self.running.insert(link, sender);
             }
-            _ => drop(self.events.send(Event::Peer(Input::NoHistory { link }.into()))),
+            _ => drop(self.events.send(LoopEvent::Peer(ZabInput::NoHistory { link }.into()))),
         }
     }
 
@@ -69,31 +69,31 @@ impl HistoryReaders {
 }
 
 /// The state of one learner's log reader thread.
-struct HistoryReader {
+struct LogHistoryReader {
     link: LinkId,
     location: LogLocation,
-    events: Mailbox,
-    requests: Receiver<HistoryRequest>,
+    events: LoopEventSender,
+    requests: Receiver<LogRangeRequest>,
     /// The open log range and the zxid at which it ends.
-    open: Option<(LogRange, Zxid)>,
+    open: Option<(LogRangeIterator, Zxid)>,
     sent_bytes: u64,
 }
 
 /// The reason a learner cannot be synced from the log.
-enum HistoryError {
+enum LogHistoryError {
     /// The log does not contain the requested range.
     Unavailable(storage::Error),
     /// The range exceeds this many bytes, so a snapshot is cheaper.
     TooLarge(u64),
 }
 
-impl From<storage::Error> for HistoryError {
+impl From<storage::Error> for LogHistoryError {
     fn from(error: storage::Error) -> Self {
-        HistoryError::Unavailable(error)
+        LogHistoryError::Unavailable(error)
     }
 }
 
-impl HistoryReader {
+impl LogHistoryReader {
     fn run(mut self) {
         let link = self.link;
         while let Ok(request) = self.requests.recv() {
@@ -102,24 +102,24 @@ impl HistoryReader {
                 self.open = None;
             }
             let input = match read {
-                Ok(entries) => Input::History { link, entries },
-                Err(HistoryError::Unavailable(error)) => {
+                Ok(entries) => ZabInput::History { link, entries },
+                Err(LogHistoryError::Unavailable(error)) => {
                     tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
-                    Input::NoHistory { link }
+                    ZabInput::NoHistory { link }
                 }
-                Err(HistoryError::TooLarge(limit)) => {
+                Err(LogHistoryError::TooLarge(limit)) => {
                     tracing::info!(link, limit, "learner too far behind to sync from the transaction log");
-                    Input::NoHistory { link }
+                    ZabInput::NoHistory { link }
                 }
             };
             // Keep the thread alive even after a failure. Exiting here could lose a request that is already queued.
-            if self.events.send(Event::Peer(input.into())).is_err() {
+            if self.events.send(LoopEvent::Peer(input.into())).is_err() {
                 return;
             }
         }
     }
 
-    fn read_chunk(&mut self, request: HistoryRequest) -> Result<Vec<LogEntry>, HistoryError> {
+    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LogHistoryError> {
         if self.open.as_ref().is_none_or(|(_, through)| *through <= request.after) {
             if let Some(limit) = request.max_bytes {
                 self.check(request, limit)?;
@@ -144,12 +144,12 @@ impl HistoryReader {
 
     /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
     /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
-    fn check(&self, request: HistoryRequest, limit: u64) -> Result<(), HistoryError> {
+    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LogHistoryError> {
         let (mut range, mut bytes) = (open(&self.location, request)?, self.sent_bytes);
         while let Some((_, payload)) = range.next_entry()? {
             bytes += payload.len() as u64;
             if bytes > limit {
-                return Err(HistoryError::TooLarge(limit));
+                return Err(LogHistoryError::TooLarge(limit));
             }
         }
         Ok(())
@@ -158,8 +158,8 @@ impl HistoryReader {
 
 fn open(
     location: &LogLocation,
-    HistoryRequest { after, through, .. }: HistoryRequest,
-) -> Result<LogRange, storage::Error> {
+    LogRangeRequest { after, through, .. }: LogRangeRequest,
+) -> Result<LogRangeIterator, storage::Error> {
     let LogLocation { snapshot_dir, log_dir, max_entry_bytes } = location;
     storage::log_range(&disk(), snapshot_dir, log_dir, after, through, *max_entry_bytes)
 }

@@ -6,26 +6,26 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
-use crate::storage::{LogOptions, TxnLog};
+use crate::storage::{TxnLog, TxnLogOptions};
 use crate::wire::jute::Encode;
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
 const LINK: LinkId = 7;
 const RECV_TIMEOUT: Duration = Duration::from_mins(1);
 
-struct Fixture {
-    readers: HistoryReaders,
-    events: Receiver<Event>,
+struct LogHistoryFixture {
+    readers: LogHistoryReaders,
+    events: Receiver<LoopEvent>,
     _directory: TempDir,
 }
 
 /// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
-fn fixture() -> Fixture {
+fn fixture() -> LogHistoryFixture {
     let directory = tempfile::tempdir().unwrap();
     let location =
         LogLocation { snapshot_dir: directory.path().into(), log_dir: directory.path().into(), max_entry_bytes: 4096 };
     for counters in [3..=900, 901..=1700, 1701..=2500] {
-        let options = LogOptions { pre_alloc_bytes: 0, force_sync: false, max_entry_bytes: 4096 };
+        let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: false, max_entry_bytes: 4096 };
         let mut log = TxnLog::open(disk(), directory.path(), options);
         for counter in counters {
             log.append(at(counter), &entry(counter)).unwrap();
@@ -34,7 +34,7 @@ fn fixture() -> Fixture {
     }
     let (sender, events) = crate::server::mailbox::open();
     let events = events.queue;
-    Fixture { readers: HistoryReaders::new(location, sender), events, _directory: directory }
+    LogHistoryFixture { readers: LogHistoryReaders::new(location, sender), events, _directory: directory }
 }
 
 fn at(counter: u32) -> Zxid {
@@ -47,17 +47,17 @@ fn entry(counter: u32) -> bytes::Bytes {
     TxnRecord { header, txn, digest: None }.to_bytes()
 }
 
-fn request(after: u32, max_bytes: Option<u64>) -> HistoryRequest {
-    HistoryRequest { after: at(after), through: at(2500), max_bytes }
+fn request(after: u32, max_bytes: Option<u64>) -> LogRangeRequest {
+    LogRangeRequest { after: at(after), through: at(2500), max_bytes }
 }
 
-impl Fixture {
+impl LogHistoryFixture {
     /// Waits for the reader's next event. Returns the entries, or `None` for `NoHistory`.
     fn next_chunk(&self) -> Option<Vec<LogEntry>> {
         match self.events.recv_timeout(RECV_TIMEOUT).unwrap() {
-            Event::Peer(arrival) => match arrival.inputs.as_slice() {
-                [Input::History { link: LINK, entries }] => Some(entries.clone()),
-                [Input::NoHistory { link: LINK }] => None,
+            LoopEvent::Peer(arrival) => match arrival.inputs.as_slice() {
+                [ZabInput::History { link: LINK, entries }] => Some(entries.clone()),
+                [ZabInput::NoHistory { link: LINK }] => None,
                 other => panic!("{other:?}"),
             },
             _ => panic!("unexpected event"),
@@ -84,7 +84,7 @@ fn chunks_cover_the_range_in_order() {
 fn start_outside_the_log_returns_no_history() {
     let mut fixture = fixture();
     for after in [1, 2501] {
-        fixture.readers.read(LINK, HistoryRequest { through: at(2600), ..request(after, None) });
+        fixture.readers.read(LINK, LogRangeRequest { through: at(2600), ..request(after, None) });
         assert!(fixture.next_chunk().is_none(), "after {after}");
     }
     // Starting right before the first logged transaction is valid, because there is no gap.
@@ -108,7 +108,7 @@ fn reader_thread_exits_when_stopped() {
     fixture.readers.read(LINK, request(5, None));
     assert!(fixture.next_chunk().is_some());
     fixture.readers.stop(LINK);
-    let Fixture { readers, events, .. } = fixture;
+    let LogHistoryFixture { readers, events, .. } = fixture;
     drop(readers);
     assert!(events.recv_timeout(RECV_TIMEOUT).is_err_and(|error| error == mpsc::RecvTimeoutError::Disconnected));
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Connection;
+use super::ClientConnection;
 use crate::state::auth;
-use crate::wire::jute::{DecodeError, Reader};
+use crate::wire::jute::{DecodeError, JuteReader};
 use crate::wire::{ErrorCode, Id};
 
 /// Maximum number of identities per connection. Every request carries them, and every ACL check compares them.
@@ -15,7 +15,7 @@ const MAX_IDENTITIES: usize = 64;
 /// Maximum total size of one connection's identities.
 const MAX_IDENTITY_BYTES: usize = 16 * 1024;
 
-impl Connection {
+impl ClientConnection {
     /// Handles an `auth` request. If the credentials are rejected, the connection closes after the reply.
     pub(super) fn authenticate(&mut self, xid: i32, body: &Bytes) {
         let remote = self.host.handle.remote.ip().to_string();
@@ -120,7 +120,7 @@ fn total_bytes(ids: &[Id]) -> usize {
 
 /// Decodes the scheme and credentials of an `auth` request. A null scheme becomes the empty, unknown scheme.
 fn decode_auth(body: &Bytes) -> Result<(String, Option<Bytes>), DecodeError> {
-    let mut reader = Reader::new(body);
+    let mut reader = JuteReader::new(body);
     reader.int()?;
     Ok((reader.str()?.unwrap_or_default().into_owned(), reader.buffer()?))
 }

@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{LENGTH_BYTES, buffers};
-use crate::replica::pipeline::{Admission, Host, Message, PendingRequest, REQUEST_HEADER_BYTES};
-use crate::replica::read::Caller;
+use crate::replica::pipeline::{PipelineHost, PipelinedRequest, REQUEST_HEADER_BYTES, ReplicaMessage, WriteAdmission};
+use crate::replica::read::ReadContext;
 use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequest, OP_NONE, op_abbreviation};
-use crate::server::context::registry::{ConnectionHandle, Outgoing};
-use crate::server::context::throttle::{LargeRequestPermit, PermitWaiter, ThrottleDecision, WritePermit};
+use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
+use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, WritePermit, WritePermitWaiter};
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::MetricsBatch;
 use crate::wire::jute::BytesPacker;
@@ -25,7 +25,7 @@ const ZXID_OFFSET: usize = LENGTH_BYTES + 4;
 
 /// The server's state for one pending request.
 #[derive(Debug)]
-pub(super) struct RequestTag {
+pub(super) struct RequestMetadata {
     /// Monotonic time at which the request was taken from the input, in milliseconds.
     received_ms: u64,
     /// Details of a write for the audit log, if auditing is enabled.
@@ -37,7 +37,7 @@ pub(super) struct RequestTag {
 }
 
 /// The parts of a connection that its request pipeline calls into.
-pub(super) struct ConnectionHost {
+pub(super) struct ConnectionContext {
     pub(super) context: Arc<ServerContext>,
     pub(super) conn: ConnId,
     pub(super) session: i64,
@@ -52,11 +52,11 @@ pub(super) struct ConnectionHost {
     /// Memory reserved for the large request at the front of `input`, which may still be incomplete.
     pub(super) large_request: Option<LargeRequestPermit>,
     /// This connection's position in the server-wide queue for write permits.
-    pub(super) permits: PermitWaiter,
+    pub(super) permits: WritePermitWaiter,
     /// Monotonic start time of this iteration, in milliseconds. The clock is read per iteration, not per request.
     pub(super) now_ms: u64,
     /// A message that the task took from the queue while waiting. It precedes the messages that are still queued.
-    first_message: Option<Outgoing>,
+    first_message: Option<OutgoingMessage>,
     /// The permits of the current batch of replies, merged so that they are released in one operation.
     finished_permits: WritePermit,
     /// Shared allocation for the small request bodies that this iteration copies out of `input`.
@@ -65,7 +65,7 @@ pub(super) struct ConnectionHost {
     metrics: MetricsBatch,
 }
 
-impl ConnectionHost {
+impl ConnectionContext {
     pub(super) fn new(
         context: Arc<ServerContext>,
         conn: ConnId,
@@ -73,12 +73,12 @@ impl ConnectionHost {
         handle: Arc<ConnectionHandle>,
         input: BytesMut,
     ) -> Self {
-        ConnectionHost {
+        ConnectionContext {
             ids: handle.ids(),
             ids_bytes: 0,
             input_capacity: input.capacity(),
             large_request: None,
-            permits: context.requests.waiter(),
+            permits: context.write_throttle.waiter(),
             now_ms: 0,
             first_message: None,
             finished_permits: WritePermit::default(),
@@ -92,7 +92,7 @@ impl ConnectionHost {
         }
     }
 
-    pub(super) fn begin_iteration(&mut self, first_message: Option<Outgoing>) {
+    pub(super) fn begin_iteration(&mut self, first_message: Option<OutgoingMessage>) {
         self.now_ms = self.context.clock.monotonic_ms();
         if first_message.is_some() {
             self.first_message = first_message;
@@ -118,7 +118,7 @@ impl ConnectionHost {
         self.handle.stats().sent += 1;
     }
 
-    fn count_reply(&mut self, request: &PendingRequest<RequestTag>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &PipelinedRequest<RequestMetadata>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -141,7 +141,7 @@ impl ConnectionHost {
     }
 
     /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
-    pub(super) fn audit_unanswered(&self, tag: &RequestTag) {
+    pub(super) fn audit_unanswered(&self, tag: &RequestMetadata) {
         let Some(write) = &tag.audit else { return };
         for record in write.unanswered(|operation, result| self.audit_record(operation, result)) {
             self.context.audit.log(|| record);
@@ -160,11 +160,11 @@ impl ConnectionHost {
     }
 }
 
-impl Host for ConnectionHost {
-    type Tag = RequestTag;
+impl PipelineHost for ConnectionContext {
+    type Tag = RequestMetadata;
 
-    fn caller(&self) -> Caller<'_> {
-        Caller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
+    fn caller(&self) -> ReadContext<'_> {
+        ReadContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
@@ -175,12 +175,12 @@ impl Host for ConnectionHost {
         self.ids_bytes
     }
 
-    fn next_message(&mut self) -> Option<Message> {
+    fn next_message(&mut self) -> Option<ReplicaMessage> {
         Some(match self.first_message.take().or_else(|| self.handle.try_recv())? {
-            Outgoing::Event(frame) => Message::Event(frame),
-            Outgoing::Reply { frames, close } => Message::Replies { frames, close },
+            OutgoingMessage::Event(frame) => ReplicaMessage::Event(frame),
+            OutgoingMessage::Reply { frames, close } => ReplicaMessage::Replies { frames, close },
             // The session is already established, so a second connect response is a protocol error.
-            Outgoing::Connected(_) => Message::Abort,
+            OutgoingMessage::Connected(_) => ReplicaMessage::Abort,
         })
     }
 
@@ -188,7 +188,7 @@ impl Host for ConnectionHost {
         self.first_message.is_none() && self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed)
     }
 
-    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> RequestTag {
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> RequestMetadata {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
@@ -200,20 +200,25 @@ impl Host for ConnectionHost {
             *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
         }
         let large_request = self.large_request.take();
-        RequestTag { received_ms: self.now_ms, audit, permit: WritePermit::default(), _large_request: large_request }
+        RequestMetadata {
+            received_ms: self.now_ms,
+            audit,
+            permit: WritePermit::default(),
+            _large_request: large_request,
+        }
     }
 
-    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut RequestTag) -> Admission {
+    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut RequestMetadata) -> WriteAdmission {
         let metrics = &self.context.metrics;
         let was_waiting = self.permits.is_waiting();
         let Some(permit) = self.permits.try_acquire(bytes) else {
             metrics.throttle_waits.add(u64::from(!was_waiting));
-            return Admission::Wait;
+            return WriteAdmission::Wait;
         };
         let waited_ms = self.now_ms.saturating_sub(tag.received_ms);
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
         metrics.throttle_time.add(waited_ms);
-        match self.context.requests.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
+        match self.context.write_throttle.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
             ThrottleDecision::Execute => {}
             ThrottleDecision::Stale => metrics.stale_requests.add(1),
             ThrottleDecision::DropStale => {
@@ -224,18 +229,18 @@ impl Host for ConnectionHost {
                     waited_ms,
                     "request was throttled for longer than the session timeout; closing connection"
                 );
-                return Admission::Close;
+                return WriteAdmission::Close;
             }
             ThrottleDecision::Refuse => {
                 metrics.throttled_ops.add(1);
-                return Admission::Throttle;
+                return WriteAdmission::Throttle;
             }
         }
         tag.permit = permit;
-        Admission::Forward
+        WriteAdmission::Dispatch
     }
 
-    fn may_forward_reads(&self) -> bool {
+    fn may_dispatch_reads(&self) -> bool {
         !self.handle.is_under_memory_pressure()
     }
 
@@ -248,7 +253,7 @@ impl Host for ConnectionHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: PendingRequest<RequestTag>, frame: &[u8]) {
+    fn on_reply(&mut self, request: PipelinedRequest<RequestMetadata>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
@@ -266,7 +271,7 @@ impl Host for ConnectionHost {
         }
     }
 
-    fn on_read(&mut self, xid: i32, op: OpCode, zxid: Zxid, frames: &[u8], tag: Option<&RequestTag>) {
+    fn on_read(&mut self, xid: i32, op: OpCode, zxid: Zxid, frames: &[u8], tag: Option<&RequestMetadata>) {
         let (mut packets, mut reply_bytes) = (0, 0);
         for frame in frame::split(frames) {
             (packets, reply_bytes) = (packets + 1, (frame.len() - LENGTH_BYTES) as u64);
@@ -286,7 +291,7 @@ impl Host for ConnectionHost {
         });
     }
 
-    fn on_throttled(&mut self, tag: &RequestTag) {
+    fn on_throttled(&mut self, tag: &RequestMetadata) {
         if let Some(write) = &tag.audit {
             let record = |operation, result| self.audit_record(operation, result);
             self.context.audit.log(|| write.refused(ErrorCode::ThrottledOp, record));

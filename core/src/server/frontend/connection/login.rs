@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Connection;
+use super::ClientConnection;
 use crate::security::kerberos::{AcceptStep, GssAcceptor};
-use crate::security::sasl::{Challenge, DigestError, SaslService};
+use crate::security::sasl::{DigestChallenge, DigestError, SaslService};
 use crate::server::config::sasl::{self, SaslConfig};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::SaslToken;
@@ -19,7 +19,7 @@ const MAX_SASL_ATTEMPTS: u8 = 8;
 
 /// The SASL state of one connection.
 #[derive(Debug, Default)]
-pub(super) struct SaslLogin {
+pub(super) struct SaslLoginState {
     step: Option<Box<SaslStep>>,
     /// Number of exchanges started since the last successful one.
     attempts: u8,
@@ -28,21 +28,21 @@ pub(super) struct SaslLogin {
 #[derive(Debug)]
 enum SaslStep {
     /// Waiting for the response to a DIGEST-MD5 challenge.
-    AwaitingDigest(Challenge),
+    AwaitingDigest(DigestChallenge),
     /// Waiting for the client's next Kerberos token.
     AwaitingKerberos(GssAcceptor),
-    /// A Kerberos token is waiting for [`Connection::verify_kerberos_token`].
+    /// A Kerberos token is waiting for [`ClientConnection::verify_kerberos_token`].
     VerifyingKerberos { xid: i32, token: Secret, acceptor: Option<GssAcceptor> },
 }
 
-impl SaslLogin {
+impl SaslLoginState {
     /// Returns true if a Kerberos token is waiting to be verified. No requests are taken until then.
     pub(super) fn has_pending_token(&self) -> bool {
         matches!(self.step.as_deref(), Some(SaslStep::VerifyingKerberos { .. }))
     }
 }
 
-impl Connection {
+impl ClientConnection {
     /// Handles a `sasl` request.
     ///
     /// If SASL is not configured, the reply is a null token, as in ZooKeeper. Clients then report a failed login.
@@ -86,7 +86,7 @@ impl Connection {
             return;
         };
         let context = Arc::clone(&self.host.context);
-        let Some(SaslConfig { kerberos: Some(kerberos), principal_names, .. }) = &context.config.sasl else { return };
+        let Some(SaslConfig { kerberos: Some(kerberos), principal_mapping, .. }) = &context.config.sasl else { return };
         let checked = async {
             match acceptor {
                 Some(acceptor) => acceptor.process(token).await,
@@ -99,7 +99,7 @@ impl Connection {
                 self.set_sasl_step(SaslStep::AwaitingKerberos(acceptor));
             }
             Ok(AcceptStep::Authenticated { principal, default_realm }) => {
-                self.complete_login(xid, &principal_names.id(&principal, default_realm.as_deref()), None);
+                self.complete_login(xid, &principal_mapping.id(&principal, default_realm.as_deref()), None);
             }
             Err(error) => self.handle_bad_credentials(xid, "", &error.to_string()),
         }
@@ -112,7 +112,7 @@ impl Connection {
     fn send_challenge(&mut self, xid: i32) {
         match sasl::nonce() {
             Ok(nonce) => {
-                let challenge = Challenge::new(SaslService::Clients, nonce);
+                let challenge = DigestChallenge::new(SaslService::Clients, nonce);
                 self.reply_with_token(xid, Some(challenge.token()));
                 self.set_sasl_step(SaslStep::AwaitingDigest(challenge));
             }
@@ -120,19 +120,19 @@ impl Connection {
         }
     }
 
-    fn verify_digest(&mut self, xid: i32, challenge: Challenge, response: &[u8]) {
+    fn verify_digest(&mut self, xid: i32, challenge: DigestChallenge, response: &[u8]) {
         let Some(config) = &self.host.context.config.sasl else { return };
         match challenge.verify(response, &config.users) {
-            Ok(proved) => self.complete_login(xid, &proved.user, Some(proved.token)),
-            Err(refused) => {
-                let name = match &refused {
+            Ok(verified) => self.complete_login(xid, &verified.user, Some(verified.token)),
+            Err(error) => {
+                let name = match &error {
                     DigestError::UnknownUser(user) | DigestError::WrongPassword(user) => user,
                     DigestError::Malformed(_) => "",
                 };
                 self.handle_bad_credentials(
                     xid,
                     name,
-                    &format!("{refused}: check user_NAME in the Server section of the JAAS file"),
+                    &format!("{error}: check user_NAME in the Server section of the JAAS file"),
                 );
             }
         }

@@ -16,25 +16,25 @@ use std::sync::atomic::Ordering;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::replica::ConnId;
-use crate::replica::pipeline::{RequestPipeline, Submission, TreeView};
+use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline, SubmitOutcome};
 use crate::server::ServerContext;
-use crate::server::context::registry::{ConnectionHandle, Outgoing};
+use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::socket::ClientSocket;
 use crate::server::context::throttle::MemoryReservation;
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 use crate::wire::{ErrorCode, Zxid, frame};
-use host::{ConnectionHost, RequestTag};
-use login::SaslLogin;
+use host::{ConnectionContext, RequestMetadata};
+use login::SaslLoginState;
 use socket::MAX_READ_AHEAD_BYTES;
 
 /// Size of the length prefix of a frame.
 const LENGTH_BYTES: usize = 4;
 
 /// A client connection with an established session.
-pub(super) struct Connection {
-    pipeline: RequestPipeline<RequestTag>,
-    host: ConnectionHost,
-    login: SaslLogin,
+pub(super) struct ClientConnection {
+    pipeline: RequestPipeline<RequestMetadata>,
+    host: ConnectionContext,
+    login: SaslLoginState,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
@@ -43,19 +43,19 @@ pub(super) struct Connection {
 
 /// The state that a connection keeps while it is idle.
 ///
-/// Most sessions only ping, so the full [`Connection`] is freed after a ping and rebuilt when there is work.
+/// Most sessions only ping, so the full [`ClientConnection`] is freed after a ping and rebuilt when there is work.
 struct ParkedConnection {
     context: Arc<ServerContext>,
     conn: ConnId,
     session: i64,
     handle: Arc<ConnectionHandle>,
     ids_bytes: usize,
-    login: SaslLogin,
+    login: SaslLoginState,
 }
 
 impl ParkedConnection {
-    fn unpark(self) -> Box<Connection> {
-        let mut connection = Connection::new(self.context, self.conn, self.session, self.handle, BytesMut::new());
+    fn unpark(self) -> Box<ClientConnection> {
+        let mut connection = ClientConnection::new(self.context, self.conn, self.session, self.handle, BytesMut::new());
         (connection.host.ids_bytes, connection.login) = (self.ids_bytes, self.login);
         Box::new(connection)
     }
@@ -70,7 +70,7 @@ pub(super) enum ClosedBy {
     Server,
 }
 
-impl Connection {
+impl ClientConnection {
     /// Creates a connection. `input` holds any bytes that were received after the connect request.
     pub(super) fn new(
         context: Arc<ServerContext>,
@@ -79,11 +79,11 @@ impl Connection {
         handle: Arc<ConnectionHandle>,
         input: BytesMut,
     ) -> Self {
-        Connection {
+        ClientConnection {
             pipeline: RequestPipeline::new(Arc::clone(&context.outstanding)),
             memory: context.registry.received.reservation(),
-            host: ConnectionHost::new(context, conn, session, handle, input),
-            login: SaslLogin::default(),
+            host: ConnectionContext::new(context, conn, session, handle, input),
+            login: SaslLoginState::default(),
             is_eof: false,
         }
     }
@@ -116,7 +116,7 @@ impl Connection {
     }
 
     fn park(mut self: Box<Self>) -> ParkedConnection {
-        let ConnectionHost { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
+        let ConnectionContext { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
         let (context, handle) = (Arc::clone(context), Arc::clone(handle));
         ParkedConnection { context, conn, session, handle, ids_bytes, login: std::mem::take(&mut self.login) }
     }
@@ -191,14 +191,14 @@ impl Connection {
     /// Sends the replies that were queued before the close, as far as the socket accepts them without blocking.
     fn flush_before_close(&mut self, stream: &mut ClientSocket) {
         let shared = Arc::clone(&self.host.context.shared);
-        self.pipeline.drain_messages(&mut self.host, &mut TreeView::new(&shared));
+        self.pipeline.drain_messages(&mut self.host, &mut LazyTreeGuard::new(&shared));
         // Unwritten bytes are lost, like any data in flight when a connection closes.
         let _ = stream.try_write(self.pipeline.output());
     }
 
     /// Runs one pipeline iteration. `message` has already been taken from the head of the replica's message queue.
-    fn iterate(&mut self, message: Option<Outgoing>) {
-        let Connection { pipeline, host, .. } = self;
+    fn iterate(&mut self, message: Option<OutgoingMessage>) {
+        let ClientConnection { pipeline, host, .. } = self;
         let has_work = message.is_some() || host.input.len() >= LENGTH_BYTES || !host.handle.is_idle();
         if !has_work && pipeline.pending_count() == 0 && !pipeline.must_yield() {
             return;
@@ -206,7 +206,7 @@ impl Connection {
         host.begin_iteration(message);
         buffers::acquire(pipeline.output());
         let shared = Arc::clone(&host.context.shared);
-        let mut view = TreeView::new(&shared);
+        let mut view = LazyTreeGuard::new(&shared);
         pipeline.advance(host, &mut view);
         self.submit_requests(&mut view);
         drop(view);
@@ -220,7 +220,7 @@ impl Connection {
     }
 
     /// Submits complete frames from the input buffer for as long as the pipeline accepts them.
-    fn submit_requests(&mut self, view: &mut TreeView<'_>) {
+    fn submit_requests(&mut self, view: &mut LazyTreeGuard<'_>) {
         let (mut requests, mut bytes) = (0, 0);
         while self.pipeline.can_submit(&self.host) && !self.login.has_pending_token() && self.reserve_large_request() {
             match frame::take(&mut self.host.input, self.host.context.config.jute_maxbuffer) {
@@ -243,17 +243,17 @@ impl Connection {
         }
     }
 
-    fn submit(&mut self, view: &mut TreeView<'_>, frame: Bytes) {
+    fn submit(&mut self, view: &mut LazyTreeGuard<'_>, frame: Bytes) {
         let bytes = frame.len();
         match self.pipeline.submit(&mut self.host, view, frame) {
-            Submission::Accepted => {}
-            Submission::Auth(xid, body) => self.authenticate(xid, &body),
-            Submission::Sasl(xid, body) => self.handle_sasl(xid, &body),
-            Submission::Unauthenticated(xid) => self.reject_unauthenticated(xid),
-            Submission::UnknownOpcode(op) => {
+            SubmitOutcome::Accepted => {}
+            SubmitOutcome::Auth(xid, body) => self.authenticate(xid, &body),
+            SubmitOutcome::Sasl(xid, body) => self.handle_sasl(xid, &body),
+            SubmitOutcome::Unauthenticated(xid) => self.reject_unauthenticated(xid),
+            SubmitOutcome::UnknownOpcode(op) => {
                 tracing::warn!(remote = %self.host.handle.remote, op, "unsupported request opcode; closing connection");
             }
-            Submission::MissingHeader => {
+            SubmitOutcome::MissingHeader => {
                 tracing::warn!(remote = %self.host.handle.remote, bytes, "request has no header; closing connection");
             }
         }
@@ -265,13 +265,14 @@ impl Connection {
     ///
     /// Returns false and closes the connection if the reservation would exceed `largeRequestMaxBytes`.
     fn reserve_large_request(&mut self) -> bool {
-        let ConnectionHost { context, handle, input, large_request, .. } = &mut self.host;
+        let ConnectionContext { context, handle, input, large_request, .. } = &mut self.host;
         let Some(length) = input.first_chunk::<LENGTH_BYTES>() else { return true };
         let length = u32::from_be_bytes(*length) as usize;
-        if length > context.config.jute_maxbuffer || !context.large.is_large(length) || large_request.is_some() {
+        if length > context.config.jute_maxbuffer || !context.large_requests.is_large(length) || large_request.is_some()
+        {
             return true;
         }
-        *large_request = context.large.reserve(length);
+        *large_request = context.large_requests.reserve(length);
         if large_request.is_none() {
             context.metrics.large_requests_rejected.add(1);
             tracing::warn!(
@@ -286,14 +287,14 @@ impl Connection {
     }
 
     fn send_to_replica(&mut self) {
-        let requests = self.pipeline.take_forwarded();
+        let requests = self.pipeline.take_dispatched();
         if requests.is_empty() {
             return;
         }
         let context = &self.host.context;
         context.metrics.replica_requests.add(requests.len() as u64);
         context.metrics.replica_queue.fetch_add(requests.len(), Ordering::Relaxed);
-        if context.events.send_or_run_inline(Event::Requests { requests, sent_ms: self.host.now_ms }).is_err() {
+        if context.events.send_or_run_inline(LoopEvent::Requests { requests, sent_ms: self.host.now_ms }).is_err() {
             self.pipeline.close();
         }
     }
@@ -309,7 +310,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for ClientConnection {
     fn drop(&mut self) {
         self.pipeline.in_flight().for_each(|tag| self.host.audit_unanswered(tag));
         // Writes that were still waiting for a permit are never executed.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Buf;
 
-use super::{ClosedBy, Connection, buffers};
+use super::{ClientConnection, ClosedBy, buffers};
 use crate::server::context::socket::ClientSocket;
 use crate::wire::frame;
 
@@ -14,9 +14,9 @@ const READ_CHUNK_BYTES: usize = buffers::BUFFER_BYTES;
 /// Maximum input to buffer while requests are paused. Reading ahead lets the server notice pings, of 12 bytes each.
 pub(super) const MAX_READ_AHEAD_BYTES: usize = 4 * READ_CHUNK_BYTES;
 
-impl Connection {
-    /// Reads the available bytes, which count as a session heartbeat. Returns false if the client has closed the
-    /// socket.
+impl ClientConnection {
+    /// Reads the available bytes, which count as a session heartbeat. Returns false if the client has closed the socket
+    /// or the read failed.
     pub(super) fn read_input(&mut self, stream: &mut ClientSocket) -> bool {
         // Reserve space for the whole frame up front. A buffer that grows by doubling could end up twice as large, and
         // the tree keeps it alive for as long as it stores the data.

@@ -12,32 +12,32 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::replica::{EventSink, SharedState};
+use crate::replica::{EventSink, SharedReplicaState};
 use crate::server::ServerConfig;
 use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
-use crate::server::context::throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
+use crate::server::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::telemetry::audit::AuditLog;
-use crate::server::telemetry::clock::Clock;
-use crate::server::telemetry::metrics::Metrics;
+use crate::server::telemetry::clock::UptimeClock;
+use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{AuthPacket, PathOnly, PathRequest, ReplyHeader, RequestHeader};
-use crate::wire::{Acl, EventKind, OpCode};
+use crate::wire::proto::{AuthPacket, PathRecord, PathRequest, ReplyHeader, RequestHeader};
+use crate::wire::{Acl, OpCode, WatchEventType};
 
 struct NullSink;
 
 impl EventSink for NullSink {
-    fn deliver(&self, _: EventKind, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }
 
-fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<Event>) {
+fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<LoopEvent>) {
     let (events, received) = crate::server::mailbox::open();
-    let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+    let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
     let context = ServerContext {
         config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
         auth: AuthConfig::default(),
@@ -46,15 +46,15 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::R
         restored: false.into(),
         shared,
         registry: Arc::new(ConnectionRegistry::default()),
-        metrics: Arc::new(Metrics::default()),
-        clock: Clock::start(),
+        metrics: Arc::new(ServerMetrics::default()),
+        clock: UptimeClock::start(),
         events,
         outstanding: Arc::default(),
-        requests: RequestThrottle::new(throttle),
-        large: Arc::new(LargeRequestLimiter::new(throttle)),
+        write_throttle: WriteThrottle::new(throttle),
+        large_requests: Arc::new(LargeRequestLimiter::new(throttle)),
         new_sessions: SessionThrottle::new(throttle.new_sessions.clone()),
         read_only: Arc::default(),
-        roles: tokio::sync::watch::channel(crate::zab::Role::Leading { epoch: 0 }).1,
+        roles: tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 0 }).1,
         trace_mask: AtomicI64::new(0),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),
@@ -71,12 +71,12 @@ fn reply_frame(xid: i32) -> Bytes {
     frame::encode(&ReplyHeader { xid, zxid: Zxid::ZERO, err: 0 })
 }
 
-fn reply(xid: i32) -> Outgoing {
-    Outgoing::Reply { frames: reply_frame(xid), close: false }
+fn reply(xid: i32) -> OutgoingMessage {
+    OutgoingMessage::Reply { frames: reply_frame(xid), close: false }
 }
 
 /// Removes the frames from the output and returns their xids.
-fn output_xids(connection: &mut Connection) -> Vec<i32> {
+fn output_xids(connection: &mut ClientConnection) -> Vec<i32> {
     let mut xids = Vec::new();
     while let Some(frame) = frame::take(connection.pipeline.output(), usize::MAX).unwrap() {
         xids.push(ReplyHeader::from_bytes(&frame).unwrap().xid);
@@ -84,7 +84,7 @@ fn output_xids(connection: &mut Connection) -> Vec<i32> {
     xids
 }
 
-fn connection(context: Arc<ServerContext>) -> (Connection, Arc<ConnectionHandle>) {
+fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionHandle>) {
     let metrics = Arc::clone(&context.metrics);
     let handle = Arc::new(ConnectionHandle::new(
         SocketAddr::from(([127, 0, 0, 1], 0)),
@@ -92,11 +92,11 @@ fn connection(context: Arc<ServerContext>) -> (Connection, Arc<ConnectionHandle>
         metrics,
         &context.registry,
     ));
-    (Connection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
+    (ClientConnection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
 }
 
 /// Returns a connection to a server without throttles, and the receiver of that server's events.
-fn default_connection() -> (Connection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<Event>) {
+fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<LoopEvent>) {
     let (context, events) = context(&ThrottleConfig::default());
     let (connection, handle) = connection(context);
     (connection, handle, events)
@@ -132,8 +132,8 @@ fn write_request(xid: i32) -> Bytes {
 }
 
 /// Returns the xids of the requests sent to the replica since the last call.
-fn forwarded(events: &std::sync::mpsc::Receiver<Event>) -> Vec<i32> {
-    let requests = |event| if let Event::Requests { requests, .. } = event { requests } else { Vec::new() };
+fn forwarded(events: &std::sync::mpsc::Receiver<LoopEvent>) -> Vec<i32> {
+    let requests = |event| if let LoopEvent::Requests { requests, .. } = event { requests } else { Vec::new() };
     events.try_iter().flat_map(requests).map(|request| request.xid).collect()
 }
 
@@ -147,7 +147,7 @@ fn queued_read_waits_for_queued_watch_events() {
         connection.host.input.extend_from_slice(&read_request(2));
         connection.iterate(None);
         handle.queue(reply(1));
-        handle.queue(Outgoing::Event(reply_frame(-1)));
+        handle.queue(OutgoingMessage::Event(reply_frame(-1)));
         let first = if reply_was_taken { handle.try_recv() } else { None };
         connection.iterate(first);
         assert_eq!(output_xids(&mut connection), [1, -1, 2]);
@@ -272,14 +272,14 @@ fn write_is_throttled_after_waiting_too_long_for_a_permit() {
 fn write_throttled_during_submit_is_answered_immediately() {
     let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
     let (context, events) = context(&throttle);
-    let others = context.requests.waiter().try_acquire(1).unwrap();
+    let others = context.write_throttle.waiter().try_acquire(1).unwrap();
     let (mut connection, _handle) = connection(Arc::clone(&context));
     connection.host.input.extend_from_slice(&write_request(1));
     connection.iterate(None);
     assert!(connection.host.permits.is_waiting() && forwarded(&events).is_empty());
     drop(others);
     connection.host.now_ms += 1000;
-    connection.submit(&mut TreeView::new(&context.shared), write_request(2).slice(LENGTH_BYTES..));
+    connection.submit(&mut LazyTreeGuard::new(&context.shared), write_request(2).slice(LENGTH_BYTES..));
     connection.send_to_replica();
     assert_eq!((output_xids(&mut connection), forwarded(&events)), (vec![1], vec![2]));
 }
@@ -348,7 +348,7 @@ fn identities_per_connection_are_limited() {
 #[test]
 fn iteration_yields_after_a_subtree_read() {
     let (mut connection, _handle, _events) = default_connection();
-    let root = PathOnly { path: "/".into() }.to_bytes();
+    let root = PathRecord { path: "/".into() }.to_bytes();
     for xid in 1..=3 {
         connection.host.input.extend_from_slice(&request(xid, OpCode::GetAllChildrenNumber, &root));
     }
@@ -372,7 +372,7 @@ fn requests_update_connection_stats_and_metrics() {
     connection.host.input.extend_from_slice(&write_request(7));
     connection.iterate(None);
     let refused = frame::encode(&ReplyHeader { xid: 7, zxid: Zxid(9), err: ErrorCode::NoNode.code() });
-    handle.queue(Outgoing::Reply { frames: refused, close: false });
+    handle.queue(OutgoingMessage::Reply { frames: refused, close: false });
     connection.iterate(None);
     let stats = handle.stats().clone();
     assert_eq!((stats.last_op, stats.last_cxid, stats.last_zxid), ("NA", 7, Zxid(9)));
@@ -451,14 +451,14 @@ async fn wait_until(condition: impl Fn() -> bool) {
 fn nothing_is_sent_after_a_dropped_event() {
     let (mut connection, handle, _events) = default_connection();
     for event in [reply_frame(-1), vec![0; 16 << 20].into(), reply_frame(-1)] {
-        handle.queue(Outgoing::Event(event));
+        handle.queue(OutgoingMessage::Event(event));
     }
     connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
     connection.iterate(None);
     assert_eq!((output_xids(&mut connection), is_closed(&handle)), (vec![-1], true));
 }
 
-/// A connection that stayed open would block the shutdown.
+/// Shutdown must also close connections that register after it began, because an open connection would block it.
 #[test]
 fn shutdown_closes_existing_and_late_connections() {
     let (context, _events) = context(&ThrottleConfig::default());
@@ -479,7 +479,7 @@ async fn parked_connection_wakes_on_request_event_and_close() {
     let is_parked = || Arc::strong_count(&context.outstanding) == 1;
     let mut sent = [0; 20];
     wait_until(is_parked).await;
-    handle.queue(Outgoing::Event(reply_frame(-1)));
+    handle.queue(OutgoingMessage::Event(reply_frame(-1)));
     handle.wake();
     client.read_exact(&mut sent).await.unwrap();
     assert_eq!((&sent[..], is_parked()), (&reply_frame(-1)[..], false));
@@ -500,7 +500,7 @@ fn batched_replies_each_complete_a_request_and_release_its_permit() {
     (1..=5).for_each(|xid| connection.host.input.extend_from_slice(&write_request(xid)));
     connection.iterate(None);
     assert_eq!(forwarded(&events), [1, 2]);
-    handle.queue(Outgoing::Reply { frames: [reply_frame(1), reply_frame(2)].concat().into(), close: false });
+    handle.queue(OutgoingMessage::Reply { frames: [reply_frame(1), reply_frame(2)].concat().into(), close: false });
     connection.iterate(None);
     assert_eq!((output_xids(&mut connection), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
 }
@@ -523,7 +523,7 @@ async fn pings_are_read_while_requests_are_paused() {
 async fn pings_are_read_while_output_is_blocked() {
     let (context, _events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_connection(context).await;
-    handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
@@ -565,7 +565,7 @@ async fn requests_sent_before_eof_are_executed_in_order() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         done.extend(forwarded(&events));
     }
-    handle.queue(Outgoing::Reply { frames: reply_frame(2), close: true });
+    handle.queue(OutgoingMessage::Reply { frames: reply_frame(2), close: true });
     handle.wake();
     assert_eq!(serving.await.unwrap(), ClosedBy::Server);
     assert_eq!(done, [1, 2]);
@@ -583,7 +583,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
         wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
         if is_output_blocked {
             // Closing a socket with unread data resets the connection.
-            handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+            handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
             handle.wake();
             wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
         }
@@ -597,7 +597,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
                 done.extend(forwarded(&events));
             }
-            handle.queue(Outgoing::Reply { frames: reply_frame(xid), close });
+            handle.queue(OutgoingMessage::Reply { frames: reply_frame(xid), close });
             handle.wake();
         }
         assert_eq!(serving.await.unwrap(), ClosedBy::Server);
@@ -611,7 +611,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
 async fn backlog_of_a_disconnected_client_is_truncated() {
     let (context, events) = context(&ThrottleConfig::default());
     let (client, handle, serving) = spawn_connection(context).await;
-    handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     let backlog = write_request(1).repeat(1000);
@@ -649,7 +649,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
     // The start of the next frame keeps the input buffer in use.
     connection.host.input.extend_from_slice(&[0; 3]);
     connection.iterate(None);
-    let Ok(Event::Requests { requests, .. }) = events.try_recv() else { panic!("nothing was forwarded") };
+    let Ok(LoopEvent::Requests { requests, .. }) = events.try_recv() else { panic!("nothing was forwarded") };
     assert!(requests[0].body.is_unique() && requests[0].body.len() == 100);
 }
 
@@ -658,7 +658,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
 fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     let (context, _events) = context(&ThrottleConfig::default());
     let handles: Vec<Arc<ConnectionHandle>> = (0..6).map(|_| connection(Arc::clone(&context)).1).collect();
-    let event = |bytes: usize| Outgoing::Event(vec![0; bytes].into());
+    let event = |bytes: usize| OutgoingMessage::Event(vec![0; bytes].into());
     for handle in &handles[..5] {
         handle.queue(event(15 << 20));
     }

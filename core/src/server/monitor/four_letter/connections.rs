@@ -45,13 +45,13 @@ pub(crate) fn interest(handle: &ConnectionHandle) -> u8 {
 }
 
 fn write_connection_summary(text: &mut String, handle: &ConnectionHandle) {
-    let waits_for = interest(handle);
+    let interest_ops = interest(handle);
     let pending = handle.pending_requests.load(Ordering::Relaxed);
     let stats = handle.stats();
     // Writing to a `String` cannot fail.
     let _ = write!(
         text,
-        " {}[{waits_for}](queued={pending},recved={},sent={}",
+        " {}[{interest_ops}](queued={pending},recved={},sent={}",
         address(handle),
         stats.received,
         stats.sent

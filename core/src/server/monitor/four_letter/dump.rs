@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::connections::address;
 use crate::server::ServerContext;
-use crate::server::mailbox::Event;
+use crate::server::mailbox::LoopEvent;
 
 /// Returns the `dump` output, or `None` if the server is stopping.
 pub(super) async fn dump(context: &ServerContext) -> Option<String> {
@@ -19,7 +19,7 @@ pub(super) async fn dump(context: &ServerContext) -> Option<String> {
         write_global_sessions(&mut text, context);
     } else {
         let (answer, sessions) = oneshot::channel();
-        context.events.send(Event::GetSessionExpiries(answer)).ok()?;
+        context.events.send(LoopEvent::GetSessionExpiries(answer)).ok()?;
         let sessions = sessions.await.ok()?;
         let lines = |sessions: Vec<i64>| sessions.into_iter().map(|session| format!("0x{session:x}")).collect();
         let sessions = sessions.into_iter().map(|(due_ms, ids)| (due_ms, lines(ids)));

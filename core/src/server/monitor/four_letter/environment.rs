@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::server::telemetry::user::OsUser;
 use crate::server::{ServerContext, VERSION};
-use crate::wire::ensemble::Role;
+use crate::wire::ensemble::MemberRole;
 
 pub(super) fn conf(context: &ServerContext) -> String {
     let config = &context.config;
@@ -44,12 +44,13 @@ fn membership(context: &ServerContext) -> String {
     let own = config.server_id.and_then(|id| members.members.get(&id));
     let ports = own.and_then(|own| own.addresses.first());
     format!(
-        "initLimit={}\nsyncLimit={}\nelectionAlg=3\nelectionPort={}\nquorumPort={}\npeerType={}\nmembership: \n{members}",
+        "initLimit={}\nsyncLimit={}\nelectionAlg=3\nelectionPort={}\nquorumPort={}\npeerType={}\nmembership: \n\
+         {members}",
         config.init_limit_ticks.unwrap_or(0),
         config.sync_limit_ticks.unwrap_or(0),
         ports.map_or(0, |ports| ports.election_port),
         ports.map_or(0, |ports| ports.quorum_port),
-        u8::from(own.is_some_and(|own| own.role == Role::Observer)),
+        u8::from(own.is_some_and(|own| own.role == MemberRole::Observer)),
     )
 }
 

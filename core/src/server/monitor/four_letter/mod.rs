@@ -21,24 +21,24 @@ pub(crate) use server::srvr;
 /// The `stmk` command, which is followed by an eight-byte trace mask.
 pub(crate) const SET_TRACE_MASK: [u8; 4] = *b"stmk";
 
-/// The response of a member that has no leader.
+/// The response of a member that is not serving, because it has no leader and is not in read-only mode.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The commands that work without a leader.
+/// The commands that are answered even if the member is not serving.
 const ANSWERED_ALWAYS: [&str; 5] = ["ruok", "isro", "envi", "gtmk", "stmk"];
 
 /// The commands whose output grows with the number of watches, sessions or ephemeral znodes.
 const LARGE_RESPONSE_WORDS: [&[u8; 4]; 3] = [b"dump", b"wchc", b"wchp"];
 
 /// The handler for a four-letter word.
-enum CommandHandler {
+enum FourLetterHandler {
     /// A command that is computed synchronously from the shared server context.
     Text(fn(&ServerContext) -> String),
     /// `stmk`, the only command with an argument.
     SetTraceMask,
     /// `dirs`, which reads the disk on a blocking thread.
     Directories,
-    /// `dump`. Like `mntr`, it queries the event loop.
+    /// `dump`, which may query the event loop for session expiry times.
     Dump,
     Monitor,
 }
@@ -62,7 +62,7 @@ pub(crate) async fn answer(
     trace_mask: i64,
 ) -> Option<String> {
     let word = std::str::from_utf8(&word).ok()?;
-    let known = find(word)?;
+    let handler = find(word)?;
     // The server stops reading from this connection, and `stat` and `cons` must show that.
     handle.reading.store(false, Ordering::Relaxed);
     // In read-only mode, clients send `isro` before connecting, so it bypasses the whitelist.
@@ -74,15 +74,15 @@ pub(crate) async fn answer(
     if !is_serving && !ANSWERED_ALWAYS.contains(&word) {
         return Some(NOT_SERVING.to_owned());
     }
-    match known {
-        CommandHandler::Text(text) => Some(text(context)),
-        CommandHandler::SetTraceMask => {
+    match handler {
+        FourLetterHandler::Text(text) => Some(text(context)),
+        FourLetterHandler::SetTraceMask => {
             context.trace_mask.store(trace_mask, Ordering::Relaxed);
             Some(trace_mask.to_string())
         }
-        CommandHandler::Directories => environment::dirs(context).await,
-        CommandHandler::Dump => dump::dump(context).await,
-        CommandHandler::Monitor => monitor::mntr(context).await,
+        FourLetterHandler::Directories => environment::dirs(context).await,
+        FourLetterHandler::Dump => dump::dump(context).await,
+        FourLetterHandler::Monitor => monitor::mntr(context).await,
     }
 }
 
@@ -94,7 +94,7 @@ fn read_write(context: &ServerContext) -> &'static str {
     }
 }
 
-fn find(word: &str) -> Option<CommandHandler> {
+fn find(word: &str) -> Option<FourLetterHandler> {
     let text: fn(&ServerContext) -> String = match word {
         "ruok" => |_| "imok".to_owned(),
         "isro" => |context| read_write(context).to_owned(),
@@ -110,11 +110,11 @@ fn find(word: &str) -> Option<CommandHandler> {
         "crst" => server::crst,
         "srst" => server::srst,
         "gtmk" => |context| context.trace_mask.load(Ordering::Relaxed).to_string(),
-        "stmk" => return Some(CommandHandler::SetTraceMask),
-        "dirs" => return Some(CommandHandler::Directories),
-        "dump" => return Some(CommandHandler::Dump),
-        "mntr" => return Some(CommandHandler::Monitor),
+        "stmk" => return Some(FourLetterHandler::SetTraceMask),
+        "dirs" => return Some(FourLetterHandler::Directories),
+        "dump" => return Some(FourLetterHandler::Dump),
+        "mntr" => return Some(FourLetterHandler::Monitor),
         _ => return None,
     };
-    Some(CommandHandler::Text(text))
+    Some(FourLetterHandler::Text(text))
 }

@@ -23,12 +23,12 @@ async fn larger_peer_connects_back_and_notifications_flow_both_ways() {
     let mut small = TestTransport::start(settings(1, &members)).await;
     let mut large = TestTransport::start(settings(2, &members)).await;
     small.quorum.notify(2, &vote(1, 1));
-    large.until_input(Input::ElectionLinkUp { peer: 1 }).await;
-    large.until_input(Input::Notification { from: 1, notification: vote(1, 1) }).await;
+    large.until_input(ZabInput::ElectionLinkUp { peer: 1 }).await;
+    large.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
     large.quorum.notify(1, &vote(2, 2));
-    small.until_input(Input::Notification { from: 2, notification: vote(2, 2) }).await;
+    small.until_input(ZabInput::Notification { from: 2, notification: vote(2, 2) }).await;
     large.quorum.stop().await;
-    small.until_input(Input::ElectionLinkDown { peer: 2 }).await;
+    small.until_input(ZabInput::ElectionLinkDown { peer: 2 }).await;
 }
 
 #[tokio::test]
@@ -39,16 +39,16 @@ async fn late_peer_receives_only_the_latest_notification() {
     for round in 1..=3 {
         large.quorum.notify(1, &vote(2, round));
     }
-    large.until_input(Input::ElectionLinkDown { peer: 1 }).await;
+    large.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     let mut small = TestTransport::start(settings(1, &members)).await;
     let first = small
-        .until(|input| if let Input::Notification { notification, .. } = input { Some(notification) } else { None });
+        .until(|input| if let ZabInput::Notification { notification, .. } = input { Some(notification) } else { None });
     assert_eq!(first.await, vote(2, 3));
     // The notification is sent again after the peer restarts.
     small.quorum.stop().await;
-    large.until_input(Input::ElectionLinkDown { peer: 1 }).await;
+    large.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     let mut small = TestTransport::start(settings(1, &members)).await;
-    small.until_input(Input::Notification { from: 2, notification: vote(2, 3) }).await;
+    small.until_input(ZabInput::Notification { from: 2, notification: vote(2, 3) }).await;
 }
 
 #[tokio::test]
@@ -57,10 +57,10 @@ async fn second_connection_from_larger_peer_replaces_the_first() {
     let mut member = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let mut first = dial(&network, 1).await;
     first.write_all(&greeting(&network, 9)).await.unwrap();
-    member.until_input(Input::ElectionLinkUp { peer: 9 }).await;
+    member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
     let mut second = dial(&network, 1).await;
     second.write_all(&greeting(&network, 9)).await.unwrap();
-    member.until_input(Input::ElectionLinkUp { peer: 9 }).await;
+    member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
     until_closed(&mut first).await;
     member.quorum.notify(9, &vote(1, 5));
     let mut received = vec![0; crate::wire::frame::encode(&vote(1, 5)).len()];
@@ -76,12 +76,12 @@ async fn removed_server_keeps_its_address() {
     let mut removed = TestTransport::start(settings(2, &ensemble(&network, 2))).await;
     removed.quorum.set_members(&ensemble(&network, 1));
     removed.quorum.notify(1, &vote(2, 1));
-    removed.until_input(Input::ElectionLinkDown { peer: 1 }).await;
+    removed.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     let mut member = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
-    member.until_input(Input::Notification { from: 2, notification: vote(2, 1) }).await;
+    member.until_input(ZabInput::Notification { from: 2, notification: vote(2, 1) }).await;
     let mut another = dial(&network, 2).await;
     another.write_all(&greeting(&network, 9)).await.unwrap();
-    removed.until_input(Input::ElectionLinkUp { peer: 9 }).await;
+    removed.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
 }
 
 /// Regression test: the first address to answer was used. Votes arrived from a leader that a test had partitioned, and
@@ -111,7 +111,7 @@ async fn malformed_input_closes_only_its_own_connection() {
     let mut member = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let mut good = dial(&network, 1).await;
     good.write_all(&greeting(&network, 9)).await.unwrap();
-    member.until_input(Input::ElectionLinkUp { peer: 9 }).await;
+    member.until_input(ZabInput::ElectionLinkUp { peer: 9 }).await;
 
     let from_8 = greeting(&network, 8);
     let after_greeting = |bytes: &[u8]| [&from_8[..], bytes].concat();
@@ -134,5 +134,5 @@ async fn malformed_input_closes_only_its_own_connection() {
     // A frame that is not a notification is skipped, and the next notification is delivered.
     good.write_all(&[0, 0, 0, 3, 1, 2, 3]).await.unwrap();
     good.write_all(&crate::wire::frame::encode(&vote(9, 1))).await.unwrap();
-    member.until_input(Input::Notification { from: 9, notification: vote(9, 1) }).await;
+    member.until_input(ZabInput::Notification { from: 9, notification: vote(9, 1) }).await;
 }

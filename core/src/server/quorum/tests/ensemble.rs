@@ -2,17 +2,21 @@
 
 use bytes::Bytes;
 
-use super::member::{MemberView, TestMember};
+use super::member::{TestMember, TestMemberView};
 use super::*;
-use crate::zab::Role;
+use crate::zab::ZabRole;
 
 const PAYLOADS: usize = 1000;
 
 /// Waits until `holds` is true for the members' views, and returns the views.
-async fn wait_for(members: &[TestMember], description: &str, holds: impl Fn(&[MemberView]) -> bool) -> Vec<MemberView> {
+async fn wait_for(
+    members: &[TestMember],
+    description: &str,
+    holds: impl Fn(&[TestMemberView]) -> bool,
+) -> Vec<TestMemberView> {
     let wait = async {
         loop {
-            let views: Vec<MemberView> = members.iter().map(TestMember::view).collect();
+            let views: Vec<TestMemberView> = members.iter().map(TestMember::view).collect();
             if holds(&views) {
                 return views;
             }
@@ -28,12 +32,12 @@ async fn wait_for(members: &[TestMember], description: &str, holds: impl Fn(&[Me
     views
 }
 
-fn all_serve(views: &[MemberView]) -> bool {
-    leader(views).is_some() && views.iter().all(|view| view.role != Role::Looking)
+fn all_serve(views: &[TestMemberView]) -> bool {
+    leader(views).is_some() && views.iter().all(|view| view.role != ZabRole::Looking)
 }
 
-fn leader(views: &[MemberView]) -> Option<usize> {
-    views.iter().position(|view| matches!(view.role, Role::Leading { .. }))
+fn leader(views: &[TestMemberView]) -> Option<usize> {
+    views.iter().position(|view| matches!(view.role, ZabRole::Leading { .. }))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,8 +16,9 @@ async fn startup_fails_after_bind_retries_and_mentions_myid_first() {
     let _taken = TcpListener::bind(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
     let settings = TransportSettings { bind_attempts: 3, ..settings(1, &ensemble(&network, 1)) };
     let begun = Instant::now();
-    let refused =
-        QuorumTransport::start(settings, Arc::new(|_| {}), Arc::new(RecordingStore::default())).await.unwrap_err();
+    let refused = QuorumTransport::start(settings, Arc::new(|_| {}), Arc::new(RecordingSnapshotStore::default()))
+        .await
+        .unwrap_err();
     assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
     let message = refused.to_string();
     let (number, key) =

@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::security::sasl::Login;
+use crate::security::sasl::DigestLogin;
 use crate::server::config::QuorumAuthMechanism;
 use crate::wire::HostPort;
 use crate::wire::jute::Encode;
@@ -11,66 +11,71 @@ use crate::wire::quorum::{ElectionGreeting, QUORUM_AUTH_MAGIC};
 
 /// A member's step in the rolling upgrade to SASL: disabled, enabled, used on outgoing connections, or required.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum SaslStep {
+enum SaslRolloutStep {
     None,
     Enabled,
     Outgoing,
     Required,
 }
 
-fn with_logins(server_id: ServerId, ensemble: &Ensemble, step: SaslStep, password: &'static str) -> TransportSettings {
-    let logins = (step > SaslStep::None).then(|| {
-        Arc::new(QuorumAuth {
+fn settings_with_auth(
+    server_id: ServerId,
+    ensemble: &EnsembleConfig,
+    step: SaslRolloutStep,
+    password: &'static str,
+) -> TransportSettings {
+    let auth = (step > SaslRolloutStep::None).then(|| {
+        Arc::new(QuorumAuthConfig {
             mechanism: QuorumAuthMechanism::Passwords {
                 users: [("member", "secret")].into_iter().collect(),
-                login: Login::new("member", password),
+                login: DigestLogin::new("member", password),
             },
-            authenticate_outgoing: step >= SaslStep::Outgoing,
-            is_required: step >= SaslStep::Required,
+            authenticate_outgoing: step >= SaslRolloutStep::Outgoing,
+            is_required: step >= SaslRolloutStep::Required,
         })
     });
-    TransportSettings { logins, ..settings(server_id, ensemble) }
+    TransportSettings { auth, ..settings(server_id, ensemble) }
 }
 
 /// Checks that two members at the given steps can communicate over both ports.
-async fn assert_can_communicate(small: SaslStep, large: SaslStep) {
+async fn assert_can_communicate(small: SaslRolloutStep, large: SaslRolloutStep) {
     let network = network();
     let members = ensemble(&network, 2);
-    let mut small = TestTransport::start(with_logins(1, &members, small, "secret")).await;
-    let mut large = TestTransport::start(with_logins(2, &members, large, "secret")).await;
+    let mut small = TestTransport::start(settings_with_auth(1, &members, small, "secret")).await;
+    let mut large = TestTransport::start(settings_with_auth(2, &members, large, "secret")).await;
     small.quorum.notify(2, &vote(1, 1));
-    large.until_input(Input::Notification { from: 1, notification: vote(1, 1) }).await;
+    large.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
     large.quorum.notify(1, &vote(2, 2));
-    small.until_input(Input::Notification { from: 2, notification: vote(2, 2) }).await;
+    small.until_input(ZabInput::Notification { from: 2, notification: vote(2, 2) }).await;
     let up = loop {
         small.quorum.connect(2);
         let received = small.until(|input| match input {
-            Input::Connected { link, .. } => Some(Some(link)),
+            ZabInput::Connected { link, .. } => Some(Some(link)),
             // If the machine stalls for a second, the login is mistaken for silence and the attempt fails. Retry.
-            Input::ConnectFailed { .. } => Some(None),
+            ZabInput::ConnectFailed { .. } => Some(None),
             _ => None,
         });
         if let Some(link) = received.await {
             break link;
         }
     };
-    let packet = Packet::Commit { zxid: Zxid::new(1, 1) };
+    let packet = ZabPacket::Commit { zxid: Zxid::new(1, 1) };
     small.send(up, &packet);
     let received =
-        large.until(|input| if let Input::Packet { packet, .. } = input { Some(packet) } else { None }).await;
+        large.until(|input| if let ZabInput::Packet { packet, .. } = input { Some(packet) } else { None }).await;
     assert_eq!(received, packet);
 }
 
 #[tokio::test]
 async fn members_communicate_at_each_step_of_a_rolling_upgrade() {
     for (small, large) in [
-        (SaslStep::None, SaslStep::Enabled),
-        (SaslStep::Enabled, SaslStep::None),
-        (SaslStep::Enabled, SaslStep::Outgoing),
-        (SaslStep::Outgoing, SaslStep::Enabled),
-        (SaslStep::Outgoing, SaslStep::Required),
-        (SaslStep::Required, SaslStep::Outgoing),
-        (SaslStep::Required, SaslStep::Required),
+        (SaslRolloutStep::None, SaslRolloutStep::Enabled),
+        (SaslRolloutStep::Enabled, SaslRolloutStep::None),
+        (SaslRolloutStep::Enabled, SaslRolloutStep::Outgoing),
+        (SaslRolloutStep::Outgoing, SaslRolloutStep::Enabled),
+        (SaslRolloutStep::Outgoing, SaslRolloutStep::Required),
+        (SaslRolloutStep::Required, SaslRolloutStep::Outgoing),
+        (SaslRolloutStep::Required, SaslRolloutStep::Required),
     ] {
         assert_can_communicate(small, large).await;
     }
@@ -80,21 +85,21 @@ async fn members_communicate_at_each_step_of_a_rolling_upgrade() {
 async fn peer_without_login_or_with_wrong_password_is_rejected() {
     let network = network();
     let members = ensemble(&network, 3);
-    let strict = TestTransport::start(with_logins(1, &members, SaslStep::Required, "secret")).await;
-    let mut unauthenticated = TestTransport::start(with_logins(2, &members, SaslStep::None, "")).await;
-    let mut wrong = TestTransport::start(with_logins(3, &members, SaslStep::Outgoing, "guessed")).await;
+    let strict = TestTransport::start(settings_with_auth(1, &members, SaslRolloutStep::Required, "secret")).await;
+    let mut unauthenticated = TestTransport::start(settings_with_auth(2, &members, SaslRolloutStep::None, "")).await;
+    let mut wrong = TestTransport::start(settings_with_auth(3, &members, SaslRolloutStep::Outgoing, "guessed")).await;
     for other in [&mut unauthenticated, &mut wrong] {
         other.quorum.notify(1, &vote(2, 1));
         other.quorum.connect(1);
     }
     // A peer with the wrong password never gets a link. A peer that skips the login has its link closed.
-    wrong.until_input(Input::ConnectFailed { leader: 1 }).await;
-    wrong.until_input(Input::ElectionLinkDown { peer: 1 }).await;
-    let link = |input| if let Input::Connected { link, .. } = input { Some(link) } else { None };
+    wrong.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
+    wrong.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
+    let link = |input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None };
     let link = unauthenticated.until(link).await;
-    unauthenticated.send(link, &Packet::Commit { zxid: Zxid::new(1, 1) });
-    unauthenticated.until_input(Input::LinkClosed { link }).await;
-    unauthenticated.until_input(Input::ElectionLinkDown { peer: 1 }).await;
+    unauthenticated.send(link, &ZabPacket::Commit { zxid: Zxid::new(1, 1) });
+    unauthenticated.until_input(ZabInput::LinkClosed { link }).await;
+    unauthenticated.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     strict.quorum.stop().await;
 }
 
@@ -102,12 +107,12 @@ async fn peer_without_login_or_with_wrong_password_is_rejected() {
 async fn login_is_rejected_immediately_if_sasl_is_disabled() {
     let network = network();
     let members = ensemble(&network, 2);
-    let plain = TestTransport::start(with_logins(1, &members, SaslStep::None, "")).await;
-    let mut eager = TestTransport::start(with_logins(2, &members, SaslStep::Outgoing, "secret")).await;
+    let plain = TestTransport::start(settings_with_auth(1, &members, SaslRolloutStep::None, "")).await;
+    let mut eager = TestTransport::start(settings_with_auth(2, &members, SaslRolloutStep::Outgoing, "secret")).await;
     eager.quorum.connect(1);
     eager.quorum.notify(1, &vote(2, 1));
-    eager.until_input(Input::ConnectFailed { leader: 1 }).await;
-    eager.until_input(Input::ElectionLinkDown { peer: 1 }).await;
+    eager.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
+    eager.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     plain.quorum.stop().await;
 }
 
@@ -115,7 +120,8 @@ async fn login_is_rejected_immediately_if_sasl_is_disabled() {
 #[tokio::test]
 async fn login_wire_format_matches_zookeeper() {
     let network = network();
-    let _member = TestTransport::start(with_logins(1, &ensemble(&network, 1), SaslStep::Required, "secret")).await;
+    let _member =
+        TestTransport::start(settings_with_auth(1, &ensemble(&network, 1), SaslRolloutStep::Required, "secret")).await;
     let address = HostPort { host: format!("{network}.9"), port: ELECTION_PORT };
     let greeting = ElectionGreeting { server_id: 9, addresses: vec![address], multi_address: false }.to_bytes();
     for (port, before) in [(ELECTION_PORT, greeting), (QUORUM_PORT, bytes::Bytes::new())] {

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::server::config::ServerTlsConfig;
 use crate::wire::quorum::ServerState;
-use crate::zab::Input;
+use crate::zab::ZabInput;
 
 const QUORUM_PORT: u16 = 21_888;
 const ELECTION_PORT: u16 = 22_888;
@@ -36,13 +36,13 @@ fn network() -> String {
 }
 
 /// Returns an ensemble of members 1 to `count` in `network`.
-fn ensemble(network: &str, count: u8) -> Ensemble {
+fn ensemble(network: &str, count: u8) -> EnsembleConfig {
     let lines: Vec<String> =
         (1..=count).map(|id| format!("server.{id}={network}.{id}:{QUORUM_PORT}:{ELECTION_PORT}")).collect();
     lines.join("\n").parse().unwrap()
 }
 
-fn settings(server_id: ServerId, ensemble: &Ensemble) -> TransportSettings {
+fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> TransportSettings {
     TransportSettings {
         server_id,
         ensemble: ensemble.clone(),
@@ -53,7 +53,7 @@ fn settings(server_id: ServerId, ensemble: &Ensemble) -> TransportSettings {
         greeting_timeout: TEST_TIMEOUT,
         init_timeout: TEST_TIMEOUT,
         leader_timeout: TEST_TIMEOUT,
-        logins: None,
+        auth: None,
         max_packet_bytes: 1 << 20,
         tls: ServerTlsConfig::default(),
     }
@@ -62,9 +62,9 @@ fn settings(server_id: ServerId, ensemble: &Ensemble) -> TransportSettings {
 /// A snapshot store that records each received snapshot. A test snapshot is a length followed by that many identical
 /// bytes.
 #[derive(Default)]
-struct RecordingStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
+struct RecordingSnapshotStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
 
-impl SnapshotStore for RecordingStore {
+impl SnapshotStore for RecordingSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         let mut head = [0; 8];
         image.read_exact(&mut head)?;
@@ -102,24 +102,24 @@ impl SnapshotSource for TestSnapshot {
 /// A transport whose inputs the test can inspect.
 struct TestTransport {
     quorum: QuorumTransport,
-    batches: mpsc::UnboundedReceiver<InputBatch>,
+    batches: mpsc::UnboundedReceiver<PeerInputBatch>,
     /// Inputs that have been received but not yet examined.
-    waiting: VecDeque<Input>,
-    images: Arc<RecordingStore>,
+    waiting: VecDeque<ZabInput>,
+    snapshots: Arc<RecordingSnapshotStore>,
 }
 
 impl TestTransport {
     async fn start(settings: TransportSettings) -> Self {
         let (sender, batches) = mpsc::unbounded_channel();
-        let images = Arc::new(RecordingStore::default());
-        let put: InputSink = Arc::new(move |arrival| drop(sender.send(arrival)));
+        let snapshots = Arc::new(RecordingSnapshotStore::default());
+        let sink: PeerInputSink = Arc::new(move |batch| drop(sender.send(batch)));
         let quorum =
-            QuorumTransport::start(settings, put, Arc::clone(&images) as Arc<dyn SnapshotStore>).await.unwrap();
-        TestTransport { quorum, batches, waiting: VecDeque::new(), images }
+            QuorumTransport::start(settings, sink, Arc::clone(&snapshots) as Arc<dyn SnapshotStore>).await.unwrap();
+        TestTransport { quorum, batches, waiting: VecDeque::new(), snapshots }
     }
 
     /// Waits for the first input for which `select` returns `Some`. Earlier inputs are discarded.
-    async fn until<T>(&mut self, mut select: impl FnMut(Input) -> Option<T>) -> T {
+    async fn until<T>(&mut self, mut select: impl FnMut(ZabInput) -> Option<T>) -> T {
         let wait = async {
             loop {
                 while let Some(input) = self.waiting.pop_front() {
@@ -134,11 +134,11 @@ impl TestTransport {
     }
 
     async fn until_accepted(&mut self) -> LinkId {
-        self.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await
+        self.until(|input| if let ZabInput::Accepted { link } = input { Some(link) } else { None }).await
     }
 
     /// Queues a packet and wakes the writer.
-    fn send(&self, link: LinkId, packet: &Packet) {
+    fn send(&self, link: LinkId, packet: &ZabPacket) {
         self.quorum.send(link, packet);
         self.quorum.wake();
     }
@@ -149,13 +149,13 @@ impl TestTransport {
         self.quorum.wake();
     }
 
-    async fn until_input(&mut self, expected: Input) {
+    async fn until_input(&mut self, expected: ZabInput) {
         self.until(|input| (input == expected).then_some(())).await;
     }
 }
 
-fn vote(leader: ServerId, round: i64) -> Notification {
-    Notification {
+fn vote(leader: ServerId, round: i64) -> VoteNotification {
+    VoteNotification {
         state: ServerState::Looking,
         leader,
         zxid: Zxid::ZERO,

@@ -5,8 +5,8 @@ use tokio::io::AsyncWriteExt;
 use super::*;
 use crate::wire::jute::{Encode, JuteWrite};
 
-fn commit(counter: u32) -> Packet {
-    Packet::Commit { zxid: Zxid::new(1, counter) }
+fn commit(counter: u32) -> ZabPacket {
+    ZabPacket::Commit { zxid: Zxid::new(1, counter) }
 }
 
 /// Connects a learner to a leader. Returns each transport with its id for the link.
@@ -15,37 +15,39 @@ async fn linked(network: &str) -> (TestTransport, LinkId, TestTransport, LinkId)
     let mut learner = TestTransport::start(settings(1, &members)).await;
     let mut leader = TestTransport::start(settings(2, &members)).await;
     learner.quorum.connect(2);
-    let up =
-        learner.until(|input| if let Input::Connected { link, leader: 2 } = input { Some(link) } else { None }).await;
-    let down = leader.until_accepted().await;
-    learner.send(up, &commit(0));
-    leader.until_input(Input::Packet { link: down, packet: commit(0) }).await;
-    (learner, up, leader, down)
+    let learner_link = learner
+        .until(|input| if let ZabInput::Connected { link, leader: 2 } = input { Some(link) } else { None })
+        .await;
+    let leader_link = leader.until_accepted().await;
+    learner.send(learner_link, &commit(0));
+    leader.until_input(ZabInput::Packet { link: leader_link, packet: commit(0) }).await;
+    (learner, learner_link, leader, leader_link)
 }
 
 #[tokio::test]
 async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     let network = network();
-    let (mut learner, up, leader, down) = linked(&network).await;
+    let (mut learner, learner_link, leader, leader_link) = linked(&network).await;
     let zxid = Zxid::new(1, 7);
-    leader.send(down, &commit(1));
-    leader.send_snapshot(down, zxid, TestSnapshot(10 << 20));
+    leader.send(leader_link, &commit(1));
+    leader.send_snapshot(leader_link, zxid, TestSnapshot(10 << 20));
     for counter in 2..=500 {
-        leader.send(down, &commit(counter));
+        leader.send(leader_link, &commit(counter));
     }
     let mut received = Vec::new();
     while received.len() < 502 {
         let next = learner.until(|input| match input {
-            Input::Packet { .. } | Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
+            ZabInput::Packet { .. } | ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
             _ => None,
         });
         received.push(next.await);
     }
-    let packet = |packet| Input::Packet { link: up, packet };
-    let mut expected = vec![packet(commit(1)), packet(Packet::Snap { zxid }), Input::SnapshotReceived { link: up }];
+    let packet = |packet| ZabInput::Packet { link: learner_link, packet };
+    let mut expected =
+        vec![packet(commit(1)), packet(ZabPacket::Snap { zxid }), ZabInput::SnapshotReceived { link: learner_link }];
     expected.extend((2..=500).map(|counter| packet(commit(counter))));
     assert_eq!(received, expected);
-    assert_eq!(*learner.images.0.lock().unwrap(), [(up, zxid, 10 << 20)]);
+    assert_eq!(*learner.snapshots.0.lock().unwrap(), [(learner_link, zxid, 10 << 20)]);
 }
 
 /// A snapshot that keeps writing until the link closes.
@@ -65,12 +67,12 @@ impl SnapshotSource for EndlessSnapshot {
 #[tokio::test]
 async fn snapshot_progress_counts_as_learner_liveness() {
     let network = network();
-    let (_learner, _, mut leader, down) = linked(&network).await;
-    leader.send_snapshot(down, Zxid::ZERO, TestSnapshot(10));
-    leader.until_input(Input::LinkActivity { link: down }).await;
-    leader.send_snapshot(down, Zxid::ZERO, EndlessSnapshot);
+    let (_learner, _, mut leader, leader_link) = linked(&network).await;
+    leader.send_snapshot(leader_link, Zxid::ZERO, TestSnapshot(10));
+    leader.until_input(ZabInput::LinkActivity { link: leader_link }).await;
+    leader.send_snapshot(leader_link, Zxid::ZERO, EndlessSnapshot);
     for _ in 0..3 {
-        leader.until_input(Input::LinkActivity { link: down }).await;
+        leader.until_input(ZabInput::LinkActivity { link: leader_link }).await;
     }
 }
 
@@ -99,25 +101,26 @@ impl SnapshotSource for BadSignatureSnapshot {
 #[tokio::test]
 async fn truncated_or_badly_signed_snapshot_is_rejected() {
     let network = network();
-    let (mut learner, up, mut leader, down) = linked(&network).await;
-    leader.send_snapshot(down, Zxid::ZERO, FailingSnapshot);
-    leader.until_input(Input::LinkClosed { link: down }).await;
+    let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    leader.send_snapshot(leader_link, Zxid::ZERO, FailingSnapshot);
+    leader.until_input(ZabInput::LinkClosed { link: leader_link }).await;
     let first = learner.until(|input| match input {
-        Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
+        ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
     });
-    assert_eq!(first.await, Input::LinkClosed { link: up });
+    assert_eq!(first.await, ZabInput::LinkClosed { link: learner_link });
 
     // Repeat with a complete snapshot that has a wrong signature.
     learner.quorum.connect(2);
-    let up = learner.until(|input| if let Input::Connected { link, .. } = input { Some(link) } else { None }).await;
-    let down = leader.until_accepted().await;
-    leader.send_snapshot(down, Zxid::ZERO, BadSignatureSnapshot);
+    let learner_link =
+        learner.until(|input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None }).await;
+    let leader_link = leader.until_accepted().await;
+    leader.send_snapshot(leader_link, Zxid::ZERO, BadSignatureSnapshot);
     let first = learner.until(|input| match input {
-        Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
+        ZabInput::SnapshotReceived { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
     });
-    assert_eq!(first.await, Input::LinkClosed { link: up });
+    assert_eq!(first.await, ZabInput::LinkClosed { link: learner_link });
 }
 
 /// Regression test: a removed leader announced its successor and closed the links immediately. The followers rarely
@@ -125,17 +128,17 @@ async fn truncated_or_badly_signed_snapshot_is_rejected() {
 #[tokio::test]
 async fn queued_packets_are_delivered_before_disconnect() {
     let network = network();
-    let (mut learner, up, mut leader, down) = linked(&network).await;
-    let last = Packet::CommitAndActivate { zxid: Zxid::new(1, 1), designated_leader: 3 };
-    leader.quorum.send(down, &last);
-    leader.quorum.disconnect(down);
+    let (mut learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    let last = ZabPacket::CommitAndActivate { zxid: Zxid::new(1, 1), designated_leader: 3 };
+    leader.quorum.send(leader_link, &last);
+    leader.quorum.disconnect(leader_link);
     let next = learner.until(|input| match input {
-        Input::Packet { .. } | Input::LinkClosed { .. } => Some(input),
+        ZabInput::Packet { .. } | ZabInput::LinkClosed { .. } => Some(input),
         _ => None,
     });
-    assert_eq!(next.await, Input::Packet { link: up, packet: last });
-    learner.until_input(Input::LinkClosed { link: up }).await;
-    leader.until_input(Input::LinkClosed { link: down }).await;
+    assert_eq!(next.await, ZabInput::Packet { link: learner_link, packet: last });
+    learner.until_input(ZabInput::LinkClosed { link: learner_link }).await;
+    leader.until_input(ZabInput::LinkClosed { link: leader_link }).await;
 }
 
 /// Closing a link must not wait forever for a peer that does not read.
@@ -145,10 +148,10 @@ async fn disconnect_completes_even_if_peer_does_not_read() {
     let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let _silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
-    // Larger than the socket buffers.
-    leader.quorum.send(link, &Packet::Proposal { zxid: Zxid::ZERO, payload: vec![0; 32 << 20].into() });
+    // The packet is larger than the socket buffers, so the write cannot finish.
+    leader.quorum.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: vec![0; 32 << 20].into() });
     leader.quorum.disconnect(link);
-    leader.until_input(Input::LinkClosed { link }).await;
+    leader.until_input(ZabInput::LinkClosed { link }).await;
 }
 
 /// Zab relies on this report for flow control. Also a regression test: a link with 128 MiB queued used to be closed.
@@ -158,43 +161,43 @@ async fn flush_is_reported_only_after_peer_reads() {
     let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let mut silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
-    // Much larger than the socket buffers.
+    // The packets total much more than the socket buffers hold.
     let payload = bytes::Bytes::from(vec![0; 1 << 20]);
     for _ in 0..200 {
-        leader.quorum.send(link, &Packet::Proposal { zxid: Zxid::ZERO, payload: payload.clone() });
+        leader.quorum.send(link, &ZabPacket::Proposal { zxid: Zxid::ZERO, payload: payload.clone() });
     }
     leader.quorum.notify_when_flushed(link);
     leader.quorum.wake();
-    let too_early = tokio::time::timeout(FLUSH_POLL_INTERVAL * 50, leader.until_input(Input::Flushed { link }));
+    let too_early = tokio::time::timeout(FLUSH_POLL_INTERVAL * 50, leader.until_input(ZabInput::Flushed { link }));
     assert!(too_early.await.is_err());
     tokio::spawn(async move { until_closed(&mut silent).await });
-    leader.until_input(Input::Flushed { link }).await;
+    leader.until_input(ZabInput::Flushed { link }).await;
 }
 
 /// A learner pauses reads when its disk falls behind, so that the backlog stays on the leader.
 #[tokio::test]
 async fn paused_link_is_not_read() {
     let network = network();
-    let (mut learner, up, leader, down) = linked(&network).await;
-    learner.quorum.set_read_enabled(up, false);
+    let (mut learner, learner_link, leader, leader_link) = linked(&network).await;
+    learner.quorum.set_read_enabled(learner_link, false);
     // A read may already have been pending when reads were paused, so one more packet can arrive.
-    leader.send(down, &commit(1));
-    learner.until_input(Input::Packet { link: up, packet: commit(1) }).await;
-    leader.send(down, &commit(2));
+    leader.send(leader_link, &commit(1));
+    learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(1) }).await;
+    leader.send(leader_link, &commit(2));
     let too_early = tokio::time::timeout(
         FLUSH_POLL_INTERVAL * 50,
-        learner.until_input(Input::Packet { link: up, packet: commit(2) }),
+        learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(2) }),
     );
     assert!(too_early.await.is_err());
-    learner.quorum.set_read_enabled(up, true);
-    learner.until_input(Input::Packet { link: up, packet: commit(2) }).await;
+    learner.quorum.set_read_enabled(learner_link, true);
+    learner.until_input(ZabInput::Packet { link: learner_link, packet: commit(2) }).await;
 }
 
 #[tokio::test]
 async fn malformed_input_closes_only_its_own_link() {
     let network = network();
-    let (learner, up, mut leader, down) = linked(&network).await;
-    let snapshot = Packet::Snap { zxid: Zxid::ZERO }.to_bytes().to_vec();
+    let (learner, learner_link, mut leader, leader_link) = linked(&network).await;
+    let snapshot = ZabPacket::Snap { zxid: Zxid::ZERO }.to_bytes().to_vec();
     let mut too_long = commit(1).to_bytes().to_vec();
     too_long[12..16].copy_from_slice(&[0x7f, 0, 0, 0]);
     let mut negative = too_long.clone();
@@ -212,11 +215,11 @@ async fn malformed_input_closes_only_its_own_link() {
         let mut hostile = TcpStream::connect(format!("{network}.2:{QUORUM_PORT}")).await.unwrap();
         hostile.write_all(&bytes).await.unwrap();
         let link = leader.until_accepted().await;
-        leader.until_input(Input::LinkClosed { link }).await;
-        assert_ne!(link, down, "{case}");
+        leader.until_input(ZabInput::LinkClosed { link }).await;
+        assert_ne!(link, leader_link, "{case}");
     }
-    learner.send(up, &commit(2));
-    leader.until_input(Input::Packet { link: down, packet: commit(2) }).await;
+    learner.send(learner_link, &commit(2));
+    leader.until_input(ZabInput::Packet { link: leader_link, packet: commit(2) }).await;
 }
 
 #[tokio::test]
@@ -224,18 +227,19 @@ async fn connect_fails_for_unreachable_or_unknown_leader() {
     let network = network();
     let mut learner = TestTransport::start(settings(1, &ensemble(&network, 2))).await;
     learner.quorum.connect(2);
-    learner.until_input(Input::ConnectFailed { leader: 2 }).await;
+    learner.until_input(ZabInput::ConnectFailed { leader: 2 }).await;
     learner.quorum.connect(3);
-    learner.until_input(Input::ConnectFailed { leader: 3 }).await;
+    learner.until_input(ZabInput::ConnectFailed { leader: 3 }).await;
 }
 
 #[tokio::test]
 async fn promoted_observer_listens_on_its_new_address() {
     let network = network();
-    let observer: Ensemble = format!("server.1={network}.1:{QUORUM_PORT}:{ELECTION_PORT}:observer").parse().unwrap();
+    let observer: EnsembleConfig =
+        format!("server.1={network}.1:{QUORUM_PORT}:{ELECTION_PORT}:observer").parse().unwrap();
     let mut member = TestTransport::start(settings(1, &observer)).await;
     assert!(TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.is_err(), "an observer never leads");
-    let moved: Ensemble = format!("server.1={network}.3:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap();
+    let moved: EnsembleConfig = format!("server.1={network}.3:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap();
     member.quorum.set_members(&moved);
     let dial = async {
         while TcpStream::connect(format!("{network}.3:{QUORUM_PORT}")).await.is_err() {
@@ -243,7 +247,7 @@ async fn promoted_observer_listens_on_its_new_address() {
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, dial).await.unwrap();
-    member.until(|input| matches!(input, Input::Accepted { .. }).then_some(())).await;
+    member.until(|input| matches!(input, ZabInput::Accepted { .. }).then_some(())).await;
     assert!(
         TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_err(),
         "the old address is no longer bound"

@@ -99,7 +99,13 @@ impl AuditWriter {
             record.write();
             let lost = self.lost.swap(0, Ordering::Relaxed);
             if lost > 0 {
-                tracing::error!(target: record::TARGET, operation = "auditLog", result = "failure", lost, "audit records dropped: queue full");
+                tracing::error!(
+                    target: record::TARGET,
+                    operation = "auditLog",
+                    result = "failure",
+                    lost,
+                    "audit records dropped: queue full"
+                );
             }
         }
     }

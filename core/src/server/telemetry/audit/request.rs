@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::record::{AuditOutcome, AuditRecord, sanitize};
 use crate::state::tree::CONFIG_PATH;
-use crate::wire::jute::{Decode, Reader};
+use crate::wire::jute::{Decode, JuteReader};
 use crate::wire::proto::{
     CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, ReplyHeader, SetAclRequest,
 };
@@ -60,7 +60,7 @@ impl AuditedRequest {
         reply: &Bytes,
         new_record: impl Fn(&'static str, AuditOutcome) -> AuditRecord,
     ) -> Vec<AuditRecord> {
-        let mut reader = Reader::new(reply);
+        let mut reader = JuteReader::new(reply);
         let Ok(header) = ReplyHeader::decode(&mut reader) else { return self.unanswered(new_record) };
         let refused = |code| vec![self.refused(code, &new_record)];
         match (ErrorCode::from_i32(header.err), self) {
@@ -177,5 +177,5 @@ fn format_acl(acl: &[Acl]) -> String {
 }
 
 fn decode_path(body: &Bytes) -> Option<String> {
-    Some(Reader::new(body).str().ok()??.into_owned())
+    Some(JuteReader::new(body).str().ok()??.into_owned())
 }

@@ -1,17 +1,17 @@
 //! Per-connection metric buffering. Values are collected without atomics and added to the server metrics once per
 //! batch.
 
-use super::{Distribution, Metrics};
+use super::{Histogram, ServerMetrics};
 
 /// A run of equal latency samples, stored as a value and a count.
 #[derive(Debug, Default)]
-struct LatencyRun {
+struct RepeatedLatency {
     value: u64,
     times: u64,
 }
 
-impl LatencyRun {
-    fn add(&mut self, value: u64, metrics: &Metrics, into: &Distribution) {
+impl RepeatedLatency {
+    fn add(&mut self, value: u64, metrics: &ServerMetrics, into: &Histogram) {
         if value != self.value {
             self.flush(metrics, into);
             self.value = value;
@@ -19,7 +19,7 @@ impl LatencyRun {
         self.times += 1;
     }
 
-    fn flush(&mut self, metrics: &Metrics, into: &Distribution) {
+    fn flush(&mut self, metrics: &ServerMetrics, into: &Histogram) {
         let times = std::mem::take(&mut self.times);
         if times > 0 {
             metrics.latency.add_many(self.value, times);
@@ -31,8 +31,8 @@ impl LatencyRun {
 /// Metrics for one batch of replies on a connection.
 #[derive(Debug, Default)]
 pub(crate) struct MetricsBatch {
-    reads: LatencyRun,
-    updates: LatencyRun,
+    reads: RepeatedLatency,
+    updates: RepeatedLatency,
     sent: u64,
     response_bytes: u64,
     /// The last, minimum and maximum reply size.
@@ -41,12 +41,12 @@ pub(crate) struct MetricsBatch {
 
 impl MetricsBatch {
     /// Records the latency of a read.
-    pub(crate) fn read(&mut self, metrics: &Metrics, latency_ms: u64) {
+    pub(crate) fn read(&mut self, metrics: &ServerMetrics, latency_ms: u64) {
         self.reads.add(latency_ms, metrics, &metrics.read_latency);
     }
 
     /// Records the latency of a request that goes through the transaction log.
-    pub(crate) fn update(&mut self, metrics: &Metrics, latency_ms: u64) {
+    pub(crate) fn update(&mut self, metrics: &ServerMetrics, latency_ms: u64) {
         self.updates.add(latency_ms, metrics, &metrics.update_latency);
     }
 
@@ -65,7 +65,7 @@ impl MetricsBatch {
     }
 
     /// Adds the buffered values to `metrics` and resets the buffer.
-    pub(crate) fn flush(&mut self, metrics: &Metrics) {
+    pub(crate) fn flush(&mut self, metrics: &ServerMetrics) {
         self.reads.flush(metrics, &metrics.read_latency);
         self.updates.flush(metrics, &metrics.update_latency);
         if let Some((last, min, max)) = self.sizes.take() {
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn flushed_batch_equals_individual_updates() {
-        let (metrics, mut batch) = (Metrics::default(), MetricsBatch::default());
+        let (metrics, mut batch) = (ServerMetrics::default(), MetricsBatch::default());
         for (bytes, latency_ms) in [(20, 0), (16, 0), (90, 3)] {
             batch.read(&metrics, latency_ms);
             batch.reply(bytes, bytes == 16);

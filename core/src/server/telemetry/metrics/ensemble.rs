@@ -4,47 +4,47 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::values::{Counter, Distribution};
+use super::values::{AtomicCounter, Histogram};
 use crate::wire::Zxid;
-use crate::wire::jute::{Decode, Reader};
-use crate::wire::quorum::{Packet, ServerState};
+use crate::wire::jute::{Decode, JuteReader};
+use crate::wire::quorum::{ServerState, ZabPacket};
 use crate::wire::txn::TxnHeader;
-use crate::zab::{self, Peer, Role};
+use crate::zab::{self, ZabPeer, ZabRole};
 
 /// Election and replication metrics. Times are in milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct EnsembleMetrics {
-    pub(crate) elections_begun: Counter,
+    pub(crate) elections_begun: AtomicCounter,
     /// Time from the first vote to the election result.
-    pub(crate) election_time: Distribution,
+    pub(crate) election_time: Histogram,
     /// Duration of the most recent election.
     pub(crate) last_election_ms: AtomicU64,
     /// Time from the election result until this learner serves clients.
-    pub(crate) follower_sync_time: Distribution,
-    pub(crate) observer_sync_time: Distribution,
+    pub(crate) follower_sync_time: Histogram,
+    pub(crate) observer_sync_time: Histogram,
     /// Duration of each period without service. `leader_unavailable_time` counts only periods that end with this member
     /// as the leader.
-    pub(crate) unavailable_time: Distribution,
-    pub(crate) leader_unavailable_time: Distribution,
+    pub(crate) unavailable_time: Histogram,
+    pub(crate) leader_unavailable_time: Histogram,
     /// Transactions proposed and committed as leader. The `*_received` counters are the learner's equivalents.
-    pub(crate) proposals: Counter,
-    pub(crate) commits: Counter,
-    pub(crate) proposals_received: Counter,
-    pub(crate) commits_received: Counter,
+    pub(crate) proposals: AtomicCounter,
+    pub(crate) commits: AtomicCounter,
+    pub(crate) proposals_received: AtomicCounter,
+    pub(crate) commits_received: AtomicCounter,
     /// Time on the leader from a proposal until it is durable on a quorum.
-    pub(crate) commit_time: Distribution,
+    pub(crate) commit_time: Histogram,
     /// Wall-clock time from the leader's proposal to its arrival here, sampled once per batch.
-    pub(crate) proposal_latency: Distribution,
+    pub(crate) proposal_latency: Histogram,
 }
 
 impl EnsembleMetrics {
     /// Samples the proposal latency from a batch of peer inputs that arrived at `wall_ms` (Unix time).
-    pub(crate) fn record_proposal_latency(&self, inputs: &[zab::Input], role: Role, wall_ms: i64) {
+    pub(crate) fn record_proposal_latency(&self, inputs: &[zab::ZabInput], role: ZabRole, wall_ms: i64) {
         // Skip proposals received during sync, which can be arbitrarily old.
-        let Role::Following { .. } = role else { return };
+        let ZabRole::Following { .. } = role else { return };
         let header = inputs.iter().find_map(|input| match input {
-            zab::Input::Packet { packet: Packet::Proposal { payload, .. }, .. } => {
-                TxnHeader::decode(&mut Reader::new(payload)).ok()
+            zab::ZabInput::Packet { packet: ZabPacket::Proposal { payload, .. }, .. } => {
+                TxnHeader::decode(&mut JuteReader::new(payload)).ok()
             }
             _ => None,
         });
@@ -61,7 +61,7 @@ impl EnsembleMetrics {
         }
         let syncs = [&self.election_time, &self.follower_sync_time, &self.observer_sync_time];
         let others = [&self.unavailable_time, &self.leader_unavailable_time, &self.commit_time, &self.proposal_latency];
-        syncs.into_iter().chain(others).for_each(Distribution::reset);
+        syncs.into_iter().chain(others).for_each(Histogram::reset);
     }
 }
 
@@ -70,13 +70,13 @@ impl EnsembleMetrics {
 pub(crate) struct ZabProgress {
     is_electing: bool,
     elections_ended: u64,
-    role: Role,
+    role: ZabRole,
     proposed: Zxid,
     committed: Zxid,
 }
 
 impl ZabProgress {
-    pub(crate) fn sample(peer: &Peer, role: Role) -> Self {
+    pub(crate) fn sample(peer: &ZabPeer, role: ZabRole) -> Self {
         let is_electing = peer.server_state() == ServerState::Looking;
         ZabProgress {
             is_electing,
@@ -89,7 +89,7 @@ impl ZabProgress {
 }
 
 /// Derives [`EnsembleMetrics`] from successive [`ZabProgress`] samples.
-pub(crate) struct EnsembleMeter {
+pub(crate) struct EnsembleMetricsRecorder {
     last: ZabProgress,
     /// The time at which the last election started or ended.
     phase_since_ms: u64,
@@ -98,16 +98,16 @@ pub(crate) struct EnsembleMeter {
     in_flight: VecDeque<(Zxid, u64)>,
 }
 
-impl EnsembleMeter {
+impl EnsembleMetricsRecorder {
     pub(crate) fn new(now_ms: u64) -> Self {
         let last = ZabProgress {
             is_electing: false,
             elections_ended: 0,
-            role: Role::Looking,
+            role: ZabRole::Looking,
             proposed: Zxid::ZERO,
             committed: Zxid::ZERO,
         };
-        EnsembleMeter { last, phase_since_ms: now_ms, role_since_ms: now_ms, in_flight: VecDeque::new() }
+        EnsembleMetricsRecorder { last, phase_since_ms: now_ms, role_since_ms: now_ms, in_flight: VecDeque::new() }
     }
 
     /// Records the progress after the iteration that started at monotonic time `now_ms`.
@@ -122,13 +122,13 @@ impl EnsembleMeter {
         let (proposed, committed) =
             (txns_between(last.proposed, now.proposed), txns_between(last.committed, now.committed));
         match now.role {
-            Role::Looking => {}
-            Role::Observing { .. } => metrics.commits_received.add(committed),
-            Role::Following { .. } => {
+            ZabRole::Looking => {}
+            ZabRole::Observing { .. } => metrics.commits_received.add(committed),
+            ZabRole::Following { .. } => {
                 metrics.proposals_received.add(proposed);
                 metrics.commits_received.add(committed);
             }
-            Role::Leading { .. } => {
+            ZabRole::Leading { .. } => {
                 metrics.proposals.add(proposed);
                 metrics.commits.add(committed);
                 self.in_flight.extend((proposed > 0).then_some((now.proposed, now_ms)));
@@ -150,18 +150,18 @@ impl EnsembleMeter {
         }
     }
 
-    fn role_changed(&mut self, from: Role, now_ms: u64, metrics: &EnsembleMetrics) {
+    fn role_changed(&mut self, from: ZabRole, now_ms: u64, metrics: &EnsembleMetrics) {
         self.in_flight.clear();
         let since_ms = std::mem::replace(&mut self.role_since_ms, now_ms);
-        if from != Role::Looking {
+        if from != ZabRole::Looking {
             return;
         }
         metrics.unavailable_time.add(now_ms - since_ms);
         match self.last.role {
-            Role::Looking => {}
-            Role::Leading { .. } => metrics.leader_unavailable_time.add(now_ms - since_ms),
-            Role::Following { .. } => metrics.follower_sync_time.add(now_ms - self.phase_since_ms),
-            Role::Observing { .. } => metrics.observer_sync_time.add(now_ms - self.phase_since_ms),
+            ZabRole::Looking => {}
+            ZabRole::Leading { .. } => metrics.leader_unavailable_time.add(now_ms - since_ms),
+            ZabRole::Following { .. } => metrics.follower_sync_time.add(now_ms - self.phase_since_ms),
+            ZabRole::Observing { .. } => metrics.observer_sync_time.add(now_ms - self.phase_since_ms),
         }
     }
 
@@ -188,21 +188,21 @@ mod tests {
 
     #[test]
     fn elections_and_commits_are_timed_from_per_iteration_samples() {
-        let (metrics, mut meter) = (EnsembleMetrics::default(), EnsembleMeter::new(0));
-        let (leads, follows) = (Role::Leading { epoch: 2 }, Role::Following { leader: 3, epoch: 3 });
+        let (metrics, mut meter) = (EnsembleMetrics::default(), EnsembleMetricsRecorder::new(0));
+        let (leading, following) = (ZabRole::Leading { epoch: 2 }, ZabRole::Following { leader: 3, epoch: 3 });
         for (now_ms, is_electing, elections_ended, role, proposed, committed) in [
-            (0, true, 0, Role::Looking, 0x1_0000_0009, 0),
-            (200, false, 1, Role::Looking, 0x1_0000_0009, 0),
-            (230, false, 1, leads, 0x2_0000_0000, 0x1_0000_0009),
-            (300, false, 1, leads, 0x2_0000_0004, 0x1_0000_0009),
-            (302, false, 1, leads, 0x2_0000_0006, 0x2_0000_0001),
-            (310, false, 1, leads, 0x2_0000_0006, 0x2_0000_0005),
-            (400, true, 1, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
-            (450, false, 2, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
-            (470, false, 2, follows, 0x3_0000_0007, 0x3_0000_0007),
-            (480, false, 2, follows, 0x3_0000_0009, 0x3_0000_0008),
+            (0, true, 0, ZabRole::Looking, 0x1_0000_0009, 0),
+            (200, false, 1, ZabRole::Looking, 0x1_0000_0009, 0),
+            (230, false, 1, leading, 0x2_0000_0000, 0x1_0000_0009),
+            (300, false, 1, leading, 0x2_0000_0004, 0x1_0000_0009),
+            (302, false, 1, leading, 0x2_0000_0006, 0x2_0000_0001),
+            (310, false, 1, leading, 0x2_0000_0006, 0x2_0000_0005),
+            (400, true, 1, ZabRole::Looking, 0x2_0000_0006, 0x2_0000_0005),
+            (450, false, 2, ZabRole::Looking, 0x2_0000_0006, 0x2_0000_0005),
+            (470, false, 2, following, 0x3_0000_0007, 0x3_0000_0007),
+            (480, false, 2, following, 0x3_0000_0009, 0x3_0000_0008),
             // An election that started and ended within one iteration.
-            (900, false, 3, Role::Looking, 0x3_0000_0009, 0x3_0000_0008),
+            (900, false, 3, ZabRole::Looking, 0x3_0000_0009, 0x3_0000_0008),
         ] {
             meter.record(
                 ZabProgress {
@@ -216,11 +216,11 @@ mod tests {
                 &metrics,
             );
         }
-        let read = |measured: &Distribution| (measured.read().count, measured.read().sum);
+        let read = |measured: &Histogram| (measured.read().count, measured.read().sum);
         assert_eq!((metrics.elections_begun.get(), read(&metrics.election_time)), (3, (3, 250)));
         assert_eq!((read(&metrics.unavailable_time), read(&metrics.leader_unavailable_time)), ((2, 300), (1, 230)));
         assert_eq!((read(&metrics.follower_sync_time), read(&metrics.commit_time)), ((1, 20), (5, 2 + 3 * 10 + 8)));
         let counters = [&metrics.proposals, &metrics.commits, &metrics.proposals_received, &metrics.commits_received];
-        assert_eq!(counters.map(Counter::get), [6, 5, 2, 1]);
+        assert_eq!(counters.map(AtomicCounter::get), [6, 5, 2, 1]);
     }
 }

@@ -6,89 +6,89 @@ mod values;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
-use crate::wire::EventKind;
+use crate::wire::WatchEventType;
 
 pub(crate) use batch::MetricsBatch;
-pub(crate) use ensemble::{EnsembleMeter, EnsembleMetrics, ZabProgress};
+pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
 pub(crate) use values::BusyTimer;
-pub(crate) use values::{Counter, Distribution, Summary, SummarySnapshot};
+pub(crate) use values::{AtomicCounter, AtomicSummary, Histogram, SummaryValues};
 #[cfg(feature = "admin")]
-pub(crate) use values::{bucket_of, nth};
+pub(crate) use values::{bucket_of, nth_sample};
 
 /// Counters and measurements since startup or the last `srst`. Times are in milliseconds unless named otherwise.
 #[derive(Debug, Default)]
-pub(crate) struct Metrics {
+pub(crate) struct ServerMetrics {
     /// Requests, connect requests and four-letter words received.
-    pub(crate) packets_received: Counter,
+    pub(crate) packets_received: AtomicCounter,
     /// Replies, watch events and four-letter word responses sent.
-    pub(crate) packets_sent: Counter,
-    pub(crate) bytes_received: Counter,
-    /// Bytes of replies, excluding length prefixes.
-    pub(crate) response_bytes: Counter,
+    pub(crate) packets_sent: AtomicCounter,
+    pub(crate) bytes_received: AtomicCounter,
+    /// Bytes of replies, excluding length prefixes and ping replies.
+    pub(crate) response_bytes: AtomicCounter,
     /// Bytes of watch events, excluding length prefixes.
-    pub(crate) watch_bytes: Counter,
-    pub(crate) connection_requests: Counter,
-    pub(crate) connections_rejected: Counter,
+    pub(crate) watch_bytes: AtomicCounter,
+    pub(crate) connection_requests: AtomicCounter,
+    pub(crate) connections_rejected: AtomicCounter,
     /// Connections that the client dropped without closing its session.
-    pub(crate) connections_dropped: Counter,
-    pub(crate) sessionless_expired: Counter,
-    pub(crate) auth_failed: Counter,
+    pub(crate) connections_dropped: AtomicCounter,
+    pub(crate) sessionless_expired: AtomicCounter,
+    pub(crate) auth_failed: AtomicCounter,
     /// Results of `ensemble` authentication: the name matched, did not match, or was not checked.
-    pub(crate) ensemble_auth_success: Counter,
-    pub(crate) ensemble_auth_fail: Counter,
-    pub(crate) ensemble_auth_skip: Counter,
-    pub(crate) throttled_ops: Counter,
-    pub(crate) throttle_waits: Counter,
-    pub(crate) stale_requests: Counter,
-    pub(crate) stale_requests_dropped: Counter,
+    pub(crate) ensemble_auth_success: AtomicCounter,
+    pub(crate) ensemble_auth_fail: AtomicCounter,
+    pub(crate) ensemble_auth_skip: AtomicCounter,
+    pub(crate) throttled_ops: AtomicCounter,
+    pub(crate) throttle_waits: AtomicCounter,
+    pub(crate) stale_requests: AtomicCounter,
+    pub(crate) stale_requests_dropped: AtomicCounter,
     /// Replies to connections that were already closed.
-    pub(crate) stale_replies: Counter,
-    pub(crate) large_requests_rejected: Counter,
-    pub(crate) replica_requests: Counter,
-    pub(crate) disk_entries: Counter,
+    pub(crate) stale_replies: AtomicCounter,
+    pub(crate) large_requests_rejected: AtomicCounter,
+    pub(crate) replica_requests: AtomicCounter,
+    pub(crate) disk_entries: AtomicCounter,
     /// Learner syncs by DIFF or TRUNC, and by SNAP.
-    pub(crate) diffs_sent: Counter,
-    pub(crate) snapshots_sent: Counter,
+    pub(crate) diffs_sent: AtomicCounter,
+    pub(crate) snapshots_sent: AtomicCounter,
     /// Connections closed because the client did not read its queued output.
-    pub(crate) slow_readers_closed: Counter,
+    pub(crate) slow_readers_closed: AtomicCounter,
     /// Client TLS handshakes that failed, and ones that were aborted by the concurrency limit.
-    pub(crate) tls_handshakes_failed: Counter,
-    pub(crate) tls_handshakes_exceeded: Counter,
+    pub(crate) tls_handshakes_failed: AtomicCounter,
+    pub(crate) tls_handshakes_exceeded: AtomicCounter,
     pub(crate) response_sizes: SizeStats,
     /// Sizes of the proposals that this member made as leader.
     pub(crate) proposal_sizes: SizeStats,
     /// Monotonic time at which this member assumed its current role.
     pub(crate) role_since_ms: AtomicU64,
     /// Latency of all requests, from arrival to reply.
-    pub(crate) latency: Summary,
-    pub(crate) read_latency: Distribution,
-    pub(crate) update_latency: Distribution,
-    pub(crate) throttle_time: Distribution,
-    pub(crate) token_deficit: Distribution,
+    pub(crate) latency: AtomicSummary,
+    pub(crate) read_latency: Histogram,
+    pub(crate) update_latency: Histogram,
+    pub(crate) throttle_time: Histogram,
+    pub(crate) token_deficit: Histogram,
     pub(crate) watchers_notified: WatcherCounts,
-    pub(crate) replica_queue_size: Distribution,
-    pub(crate) replica_queue_time: Distribution,
-    pub(crate) replica_process_time: Distribution,
-    pub(crate) disk_queue_size: Distribution,
-    pub(crate) disk_queue_time: Distribution,
-    pub(crate) disk_append_time: Distribution,
-    pub(crate) disk_batch_size: Distribution,
+    pub(crate) replica_queue_size: Histogram,
+    pub(crate) replica_queue_time: Histogram,
+    pub(crate) replica_process_time: Histogram,
+    pub(crate) disk_queue_size: Histogram,
+    pub(crate) disk_queue_time: Histogram,
+    pub(crate) disk_append_time: Histogram,
+    pub(crate) disk_batch_size: Histogram,
     /// Time from the first append of a batch until the batch is durable.
-    pub(crate) disk_flush_time: Distribution,
+    pub(crate) disk_flush_time: Histogram,
     /// `disk_flush_time` plus the time the batch spent in the queue.
-    pub(crate) disk_queue_and_flush_time: Distribution,
-    pub(crate) fsync_time: Distribution,
-    pub(crate) fsync_time_us: Distribution,
+    pub(crate) disk_queue_and_flush_time: Histogram,
+    pub(crate) fsync_time: Histogram,
+    pub(crate) fsync_time_us: Histogram,
     /// Number of fsyncs slower than `fsync.warningthresholdms`.
-    pub(crate) slow_syncs: Counter,
+    pub(crate) slow_syncs: AtomicCounter,
     pub(crate) ensemble: EnsembleMetrics,
     pub(crate) backups: BackupMetrics,
     /// Duration of each event-loop iteration, and the amount of work done in it.
-    pub(crate) iteration_time: Summary,
-    pub(crate) iteration_work: Summary,
-    pub(crate) snapshot_time: Distribution,
-    pub(crate) recovery_time: Distribution,
-    pub(crate) recovered_txns: Distribution,
+    pub(crate) iteration_time: AtomicSummary,
+    pub(crate) iteration_work: AtomicSummary,
+    pub(crate) snapshot_time: Histogram,
+    pub(crate) recovery_time: Histogram,
+    pub(crate) recovered_txns: Histogram,
     /// Gauge of the requests queued for the event loop. Never reset.
     pub(crate) replica_queue: AtomicUsize,
     /// Whether writes are paused for lack of disk space.
@@ -100,7 +100,7 @@ pub(crate) struct Metrics {
     pub(crate) in_log_write: BusyTimer,
 }
 
-impl Metrics {
+impl ServerMetrics {
     /// Resets all metrics except gauges.
     pub(crate) fn reset(&self) {
         for counter in self.counters() {
@@ -117,7 +117,7 @@ impl Metrics {
         self.proposal_sizes.reset();
     }
 
-    fn counters(&self) -> [&Counter; 31] {
+    fn counters(&self) -> [&AtomicCounter; 31] {
         [
             &self.packets_received,
             &self.packets_sent,
@@ -153,11 +153,11 @@ impl Metrics {
         ]
     }
 
-    fn summaries(&self) -> [&Summary; 3] {
+    fn summaries(&self) -> [&AtomicSummary; 3] {
         [&self.latency, &self.iteration_time, &self.iteration_work]
     }
 
-    fn distributions(&self) -> [&Distribution; 22] {
+    fn distributions(&self) -> [&Histogram; 22] {
         [
             &self.token_deficit,
             &self.watchers_notified.created,
@@ -188,28 +188,28 @@ impl Metrics {
 /// Counts of HTTP snapshot and restore requests that failed or were rate limited.
 #[derive(Debug, Default)]
 pub(crate) struct BackupMetrics {
-    pub(crate) snapshots_failed: Counter,
-    pub(crate) snapshots_limited: Counter,
-    pub(crate) restores_failed: Counter,
-    pub(crate) restores_limited: Counter,
+    pub(crate) snapshots_failed: AtomicCounter,
+    pub(crate) snapshots_limited: AtomicCounter,
+    pub(crate) restores_failed: AtomicCounter,
+    pub(crate) restores_limited: AtomicCounter,
 }
 
 /// The number of watchers notified per event, by event type.
 #[derive(Debug, Default)]
 pub(crate) struct WatcherCounts {
-    pub(crate) created: Distribution,
-    pub(crate) deleted: Distribution,
-    pub(crate) changed: Distribution,
-    pub(crate) children: Distribution,
+    pub(crate) created: Histogram,
+    pub(crate) deleted: Histogram,
+    pub(crate) changed: Histogram,
+    pub(crate) children: Histogram,
 }
 
 impl WatcherCounts {
-    pub(crate) fn add(&self, kind: EventKind, watchers: usize) {
+    pub(crate) fn add(&self, kind: WatchEventType, watchers: usize) {
         let summary = match kind {
-            EventKind::NodeCreated => &self.created,
-            EventKind::NodeDeleted => &self.deleted,
-            EventKind::NodeDataChanged => &self.changed,
-            EventKind::NodeChildrenChanged => &self.children,
+            WatchEventType::NodeCreated => &self.created,
+            WatchEventType::NodeDeleted => &self.deleted,
+            WatchEventType::NodeDataChanged => &self.changed,
+            WatchEventType::NodeChildrenChanged => &self.children,
             _ => return,
         };
         summary.add(watchers as u64);
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn reset_clears_everything_except_gauges() {
-        let metrics = Metrics::default();
+        let metrics = ServerMetrics::default();
         metrics.counters().iter().for_each(|counter| counter.add(1));
         metrics.summaries().iter().for_each(|summary| summary.add(1));
         metrics.distributions().iter().for_each(|distribution| distribution.add(1));
@@ -277,8 +277,8 @@ mod tests {
         metrics.replica_queue.store(3, Ordering::Relaxed);
         metrics.reset();
         assert!(metrics.counters().iter().all(|counter| counter.get() == 0));
-        assert!(metrics.summaries().iter().all(|summary| summary.read() == SummarySnapshot::default()));
-        assert!(metrics.distributions().iter().all(|distribution| distribution.read() == SummarySnapshot::default()));
+        assert!(metrics.summaries().iter().all(|summary| summary.read() == SummaryValues::default()));
+        assert!(metrics.distributions().iter().all(|distribution| distribution.read() == SummaryValues::default()));
         let sizes = &metrics.response_sizes;
         assert_eq!((sizes.last(), sizes.min(), sizes.max()), (-1, -1, -1));
         assert_eq!(metrics.replica_queue.load(Ordering::Relaxed), 3);
@@ -287,9 +287,9 @@ mod tests {
     #[test]
     fn watchers_are_counted_by_the_kind_of_event() {
         let counts = WatcherCounts::default();
-        counts.add(EventKind::NodeCreated, 3);
-        counts.add(EventKind::NodeChildrenChanged, 2);
-        counts.add(EventKind::NodeChildrenChanged, 4);
+        counts.add(WatchEventType::NodeCreated, 3);
+        counts.add(WatchEventType::NodeChildrenChanged, 2);
+        counts.add(WatchEventType::NodeChildrenChanged, 4);
         assert_eq!((counts.created.read().count, counts.created.read().sum), (1, 3));
         assert_eq!((counts.children.read().count, counts.children.read().sum), (2, 6));
         assert_eq!(counts.deleted.read().count + counts.changed.read().count, 0);

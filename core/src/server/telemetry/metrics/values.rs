@@ -3,18 +3,18 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Values below this get one bucket each, so short latencies are exact to the millisecond.
-const EXACT: usize = 256;
+const EXACT_BUCKETS: usize = 256;
 /// Buckets per power of two above the exact range. This bounds the relative error of a percentile to 1/64.
-const PER_DOUBLING: usize = 64;
+const BUCKETS_PER_DOUBLING: usize = 64;
 /// The exponent of the first power of two with shared buckets, and the number of doublings covered from there.
-const FIRST_SHARED: u32 = EXACT.trailing_zeros();
+const FIRST_SHARED_EXPONENT: u32 = EXACT_BUCKETS.trailing_zeros();
 const DOUBLINGS: usize = 24;
 
 /// An atomic event counter.
 #[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
+pub(crate) struct AtomicCounter(AtomicU64);
 
-impl Counter {
+impl AtomicCounter {
     pub(crate) fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
@@ -30,16 +30,16 @@ impl Counter {
 
 /// The count, minimum, maximum and sum of a series of samples.
 #[derive(Debug)]
-pub(crate) struct Summary {
+pub(crate) struct AtomicSummary {
     count: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
     sum: AtomicU64,
 }
 
-/// The values of a `Summary` at one point in time. All fields are 0 if there are no samples.
+/// The values of an `AtomicSummary` at one point in time. All fields are 0 if there are no samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct SummarySnapshot {
+pub(crate) struct SummaryValues {
     pub(crate) average: f64,
     pub(crate) min: u64,
     pub(crate) max: u64,
@@ -47,9 +47,9 @@ pub(crate) struct SummarySnapshot {
     pub(crate) sum: u64,
 }
 
-impl Default for Summary {
+impl Default for AtomicSummary {
     fn default() -> Self {
-        Summary {
+        AtomicSummary {
             count: AtomicU64::new(0),
             min: AtomicU64::new(u64::MAX),
             max: AtomicU64::new(0),
@@ -58,7 +58,7 @@ impl Default for Summary {
     }
 }
 
-impl Summary {
+impl AtomicSummary {
     pub(crate) fn add(&self, value: u64) {
         self.add_many(value, 1);
     }
@@ -79,12 +79,12 @@ impl Summary {
         }
     }
 
-    pub(crate) fn read(&self) -> SummarySnapshot {
+    pub(crate) fn read(&self) -> SummaryValues {
         let (count, sum) = (self.count.load(Ordering::Relaxed), self.sum.load(Ordering::Relaxed));
         if count == 0 {
-            return SummarySnapshot::default();
+            return SummaryValues::default();
         }
-        SummarySnapshot {
+        SummaryValues {
             // Round to four decimal places, as ZooKeeper does.
             average: (sum as f64 / count as f64 * 10_000.0).round() / 10_000.0,
             min: self.min.load(Ordering::Relaxed),
@@ -104,19 +104,19 @@ impl Summary {
 
 /// A summary with a histogram for computing percentiles.
 #[derive(Debug)]
-pub(crate) struct Distribution {
-    summary: Summary,
+pub(crate) struct Histogram {
+    summary: AtomicSummary,
     buckets: Box<[AtomicU64]>,
 }
 
-impl Default for Distribution {
+impl Default for Histogram {
     fn default() -> Self {
-        let buckets = (0..EXACT + DOUBLINGS * PER_DOUBLING).map(|_| AtomicU64::new(0)).collect();
-        Distribution { summary: Summary::default(), buckets }
+        let buckets = (0..EXACT_BUCKETS + DOUBLINGS * BUCKETS_PER_DOUBLING).map(|_| AtomicU64::new(0)).collect();
+        Histogram { summary: AtomicSummary::default(), buckets }
     }
 }
 
-impl Distribution {
+impl Histogram {
     pub(crate) fn add(&self, value: u64) {
         self.add_many(value, 1);
     }
@@ -129,7 +129,7 @@ impl Distribution {
         }
     }
 
-    pub(crate) fn read(&self) -> SummarySnapshot {
+    pub(crate) fn read(&self) -> SummaryValues {
         self.summary.read()
     }
 
@@ -147,8 +147,8 @@ impl Distribution {
         quantiles.map(|quantile| {
             let position = quantile * (count + 1) as f64;
             let below = position.floor();
-            let low = nth(&counts, (below as u64).clamp(1, count.max(1))) as f64;
-            let high = nth(&counts, (below as u64 + 1).clamp(1, count.max(1))) as f64;
+            let low = nth_sample(&counts, (below as u64).clamp(1, count.max(1))) as f64;
+            let high = nth_sample(&counts, (below as u64 + 1).clamp(1, count.max(1))) as f64;
             (low + (position - below) * (high - low)).round() as u64
         })
     }
@@ -162,30 +162,35 @@ impl Distribution {
 }
 
 /// Returns the `n`th smallest sample (1-based) in a histogram, or 0 if there is none.
-pub(crate) fn nth(counts: &[u64], n: u64) -> u64 {
+pub(crate) fn nth_sample(counts: &[u64], n: u64) -> u64 {
     let mut seen = 0;
     let found = counts.iter().position(|count| {
         seen += count;
         seen >= n
     });
-    found.map_or(0, value_of)
+    found.map_or(0, bucket_lower_bound)
 }
 
 pub(crate) fn bucket_of(value: u64) -> usize {
-    if value < EXACT as u64 {
+    if value < EXACT_BUCKETS as u64 {
         return value as usize;
     }
     let power = value.ilog2();
-    let within = (value >> (power - PER_DOUBLING.trailing_zeros())) as usize - PER_DOUBLING;
-    let doubling = (power - FIRST_SHARED) as usize;
-    if doubling < DOUBLINGS { EXACT + doubling * PER_DOUBLING + within } else { EXACT + DOUBLINGS * PER_DOUBLING - 1 }
+    let within = (value >> (power - BUCKETS_PER_DOUBLING.trailing_zeros())) as usize - BUCKETS_PER_DOUBLING;
+    let doubling = (power - FIRST_SHARED_EXPONENT) as usize;
+    if doubling < DOUBLINGS {
+        EXACT_BUCKETS + doubling * BUCKETS_PER_DOUBLING + within
+    } else {
+        EXACT_BUCKETS + DOUBLINGS * BUCKETS_PER_DOUBLING - 1
+    }
 }
 
 /// Returns the lower bound of a bucket.
-fn value_of(bucket: usize) -> u64 {
-    let Some(shared) = bucket.checked_sub(EXACT) else { return bucket as u64 };
-    let (doubling, within) = (shared / PER_DOUBLING, shared % PER_DOUBLING);
-    ((PER_DOUBLING + within) as u64) << (FIRST_SHARED as usize + doubling - PER_DOUBLING.trailing_zeros() as usize)
+fn bucket_lower_bound(bucket: usize) -> u64 {
+    let Some(shared) = bucket.checked_sub(EXACT_BUCKETS) else { return bucket as u64 };
+    let (doubling, within) = (shared / BUCKETS_PER_DOUBLING, shared % BUCKETS_PER_DOUBLING);
+    ((BUCKETS_PER_DOUBLING + within) as u64)
+        << (FIRST_SHARED_EXPONENT as usize + doubling - BUCKETS_PER_DOUBLING.trailing_zeros() as usize)
 }
 
 /// Measures how long a thread has been working on its current task, so that other threads can detect a stall. Stores
@@ -215,22 +220,22 @@ mod tests {
 
     #[test]
     fn empty_distribution_reads_as_zero() {
-        let distribution = Distribution::default();
-        assert_eq!(distribution.read(), SummarySnapshot::default());
+        let distribution = Histogram::default();
+        assert_eq!(distribution.read(), SummaryValues::default());
         assert_eq!(distribution.percentiles([0.5, 0.999]), [0, 0]);
     }
 
     #[test]
     fn summary_rounds_to_four_places_and_resets() {
-        let summary = Summary::default();
+        let summary = AtomicSummary::default();
         for value in [5, 7, 13] {
             summary.add(value);
         }
-        assert_eq!(summary.read(), SummarySnapshot { average: 8.3333, min: 5, max: 13, count: 3, sum: 25 });
+        assert_eq!(summary.read(), SummaryValues { average: 8.3333, min: 5, max: 13, count: 3, sum: 25 });
         summary.reset();
-        assert_eq!(summary.read(), SummarySnapshot::default());
+        assert_eq!(summary.read(), SummaryValues::default());
         summary.add_many(2, 4);
-        assert_eq!(summary.read(), SummarySnapshot { average: 2.0, min: 2, max: 2, count: 4, sum: 8 });
+        assert_eq!(summary.read(), SummaryValues { average: 2.0, min: 2, max: 2, count: 4, sum: 8 });
     }
 
     /// The expected values were recorded from a ZooKeeper server with the same samples.
@@ -239,7 +244,7 @@ mod tests {
         for (values, expected) in
             [(&[5, 7, 13][..], [7, 13, 13, 13]), (&[1, 2], [2, 2, 2, 2]), (&[1, 4, 1], [1, 4, 4, 4])]
         {
-            let distribution = Distribution::default();
+            let distribution = Histogram::default();
             for value in values {
                 distribution.add(*value);
             }
@@ -250,9 +255,9 @@ mod tests {
     #[test]
     fn bucket_error_is_at_most_one_in_64() {
         for value in [0, 255, 256, 257, 1000, 65_535, 1 << 31, (1 << 32) - 1] {
-            let found = value_of(bucket_of(value));
+            let found = bucket_lower_bound(bucket_of(value));
             assert!(found <= value && value - found <= value / 64, "{value}: {found}");
         }
-        assert_eq!(bucket_of(u64::MAX), EXACT + DOUBLINGS * PER_DOUBLING - 1);
+        assert_eq!(bucket_of(u64::MAX), EXACT_BUCKETS + DOUBLINGS * BUCKETS_PER_DOUBLING - 1);
     }
 }

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, NewNode, NodeAt, OpEffect, ZnodeStore};
-use super::{Change, DataTree, NodeRef, Outcome};
+use super::effect::{self, LocatedNode, NewNode, OpEffect, ZnodeStore};
+use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
 
@@ -12,14 +12,14 @@ impl DataTree {
     /// Applies one transaction and appends the resulting changes to `changes`.
     ///
     /// A transaction that does not match the tree (the parent is missing, or the znode already exists) yields
-    /// [`Outcome::Failed`]. This is normal during replay and is not a caller error.
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<Change>) -> Outcome {
+    /// [`TxnOutcome::Failed`]. This is normal during replay and is not a caller error.
+    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnOutcome {
         let outcome = match txn {
             Txn::Multi(txns) => self.multi(header, txns, changes),
-            Txn::CreateSession { timeout_ms } => Outcome::SessionCreated { timeout_ms: *timeout_ms },
+            Txn::CreateSession { timeout_ms } => TxnOutcome::SessionCreated { timeout_ms: *timeout_ms },
             Txn::CloseSession { paths } => {
                 self.close_session(header, paths.as_deref().unwrap_or_default(), changes);
-                Outcome::SessionClosed
+                TxnOutcome::SessionClosed
             }
             _ => self.apply_op(header, txn, changes),
         };
@@ -29,34 +29,34 @@ impl DataTree {
     }
 
     /// Applies a transaction of a type that can also appear inside a multi.
-    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<Change>) -> Outcome {
+    fn apply_op(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnOutcome {
         let effect = match effect::execute(self, header, txn) {
             Ok(effect) => effect,
-            Err(code) => return Outcome::Failed(code),
+            Err(code) => return TxnOutcome::Failed(code),
         };
         match effect {
-            OpEffect::Created { at: NodeAt { handle, path }, parent } => {
+            OpEffect::Created { at: LocatedNode { handle, path }, parent } => {
                 let path = client_path(path);
                 let (acl, parent_acl) = (self.acl(handle), self.acl(parent));
-                changes.push(Change::Created { path: path.clone(), acl, parent_acl });
+                changes.push(TreeChange::Created { path: path.clone(), acl, parent_acl });
                 // Creating a quota's stats znode immediately overwrites its data. The reply must report the length that
                 // the client sent.
                 let data_length = create_data_len(txn);
-                Outcome::Created { path, stat: Stat { data_length, ..self.stat(handle) } }
+                TxnOutcome::Created { path, stat: Stat { data_length, ..self.stat(handle) } }
             }
             OpEffect::Deleted(at) => {
                 self.remove_and_record(at.handle, changes);
-                Outcome::Deleted
+                TxnOutcome::Deleted
             }
-            OpEffect::DataSet(NodeAt { handle, path }) => {
-                changes.push(Change::DataChanged { path: client_path(path), acl: self.acl(handle) });
-                Outcome::DataSet { stat: self.stat(handle) }
+            OpEffect::DataSet(LocatedNode { handle, path }) => {
+                changes.push(TreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
+                TxnOutcome::DataSet { stat: self.stat(handle) }
             }
-            OpEffect::AclSet(NodeAt { handle, path }) => {
-                changes.push(Change::AclChanged { path: client_path(path) });
-                Outcome::AclSet { stat: self.stat(handle) }
+            OpEffect::AclSet(LocatedNode { handle, path }) => {
+                changes.push(TreeChange::AclChanged { path: client_path(path) });
+                TxnOutcome::AclSet { stat: self.stat(handle) }
             }
-            OpEffect::Checked => Outcome::Checked,
+            OpEffect::Checked => TxnOutcome::Checked,
         }
     }
 
@@ -64,20 +64,20 @@ impl DataTree {
     ///
     /// For the operations before the error, a ZooKeeper leader logs the original transaction, while Menagerie logs an
     /// error with code 0. Both yield `OK`. Operations after the error yield `RUNTIMEINCONSISTENCY`.
-    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<Change>) -> Outcome {
+    fn multi(&mut self, header: &TxnHeader, txns: &[Txn], changes: &mut Vec<TreeChange>) -> TxnOutcome {
         let failure = txns.iter().position(|txn| matches!(txn, Txn::Error { .. }));
         let outcomes = txns.iter().enumerate().map(|(index, txn)| match (txn, failure) {
-            (Txn::Error { err }, _) => Outcome::Failed(ErrorCode::from_i32(*err)),
-            (_, Some(failure)) if index < failure => Outcome::Failed(ErrorCode::Ok),
-            (_, Some(_)) => Outcome::Failed(ErrorCode::RuntimeInconsistency),
+            (Txn::Error { err }, _) => TxnOutcome::Failed(ErrorCode::from_i32(*err)),
+            (_, Some(failure)) if index < failure => TxnOutcome::Failed(ErrorCode::Ok),
+            (_, Some(_)) => TxnOutcome::Failed(ErrorCode::RuntimeInconsistency),
             (txn, None) => self.apply_op(header, txn, changes),
         });
-        Outcome::Multi(outcomes.collect())
+        TxnOutcome::Multi(outcomes.collect())
     }
 
     /// Deletes the `listed` paths and then any other znodes that the session owns. Transactions from ZooKeeper before
     /// 3.6 list no paths.
-    fn close_session(&mut self, header: &TxnHeader, listed: &[String], changes: &mut Vec<Change>) {
+    fn close_session(&mut self, header: &TxnHeader, listed: &[String], changes: &mut Vec<TreeChange>) {
         for path in listed {
             self.delete(header.zxid, path, changes);
         }
@@ -88,15 +88,15 @@ impl DataTree {
     }
 
     /// Deletes the znode at `path`. During replay it may already be gone, which is ignored.
-    fn delete(&mut self, zxid: Zxid, path: &str, changes: &mut Vec<Change>) {
+    fn delete(&mut self, zxid: Zxid, path: &str, changes: &mut Vec<TreeChange>) {
         if let Ok(at) = effect::delete(self, zxid, path) {
             self.remove_and_record(at.handle, changes);
         }
     }
 
-    fn remove_and_record(&mut self, slot: u32, changes: &mut Vec<Change>) {
+    fn remove_and_record(&mut self, slot: u32, changes: &mut Vec<TreeChange>) {
         self.remove(slot, |path, acl, parent_acl| {
-            changes.push(Change::Deleted { path: path.into(), acl, parent_acl });
+            changes.push(TreeChange::Deleted { path: path.into(), acl, parent_acl });
         });
     }
 
@@ -123,15 +123,15 @@ impl ZnodeStore for DataTree {
         self.insert(new)
     }
 
-    fn update_stat(&mut self, at: NodeAt<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: LocatedNode<'_, u32>, change: impl FnOnce(&mut StatPersisted)) {
         self.update_stat(at.handle, change);
     }
 
-    fn set_data(&mut self, at: NodeAt<'_, u32>, data: Option<&[u8]>, change: impl FnOnce(&mut StatPersisted)) {
+    fn set_data(&mut self, at: LocatedNode<'_, u32>, data: Option<&[u8]>, change: impl FnOnce(&mut StatPersisted)) {
         self.set_data(at, data, change);
     }
 
-    fn set_acl(&mut self, at: NodeAt<'_, u32>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: LocatedNode<'_, u32>, acl: &[Acl]) {
         self.set_acl(at.handle, acl);
     }
 }

@@ -8,17 +8,17 @@ use crate::wire::{Acl, Perms};
 
 const ALICE: i64 = 0x0100_0000_0000_00a1;
 
-struct Fixture {
+struct TestTree {
     tree: DataTree,
-    changes: Vec<Change>,
+    changes: Vec<TreeChange>,
 }
 
-impl Fixture {
+impl TestTree {
     fn new() -> Self {
-        Fixture { tree: DataTree::new(), changes: Vec::new() }
+        TestTree { tree: DataTree::new(), changes: Vec::new() }
     }
 
-    fn apply(&mut self, zxid: i64, txn: &Txn) -> Outcome {
+    fn apply(&mut self, zxid: i64, txn: &Txn) -> TxnOutcome {
         self.changes.clear();
         let header =
             TxnHeader { client_id: ALICE, cxid: 1, zxid: Zxid(zxid), time_ms: 1000 + zxid, kind: txn.kind().code() };
@@ -55,17 +55,18 @@ fn open() -> Arc<[Acl]> {
 
 #[test]
 fn create_sets_zxids_and_times_and_updates_the_parent() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let outcome = fixture.apply(2, &create("/a", 1));
     let node = fixture.tree.node("/a").unwrap();
-    assert_eq!(outcome, Outcome::Created { path: "/a".into(), stat: node.stat() });
+    assert_eq!(outcome, TxnOutcome::Created { path: "/a".into(), stat: node.stat() });
     let stat = node.stat();
     assert_eq!((stat.czxid, stat.mzxid, stat.pzxid), (Zxid(2), Zxid(2), Zxid(2)));
     assert_eq!((stat.ctime, stat.mtime, stat.data_length), (1002, 1002, 2));
     let root = fixture.persisted("/");
     assert_eq!((root.cversion, root.pzxid, root.mzxid), (1, Zxid(2), Zxid(0)));
-    assert_eq!(fixture.changes, [Change::Created { path: "/a".into(), acl: open(), parent_acl: open() }]);
-    // Clients see 2 * creates - children. There is one create (`/zookeeper` does not count) and two children.
+    assert_eq!(fixture.changes, [TreeChange::Created { path: "/a".into(), acl: open(), parent_acl: open() }]);
+    // The `cversion` that clients see is 2 * creates - children. The root has had one create (`/zookeeper` does not
+    // count) and has two children.
     assert_eq!(fixture.tree.node("/").unwrap().stat().cversion, 0);
 }
 
@@ -81,7 +82,7 @@ fn digest_after_a_create_matches_zookeeper() {
 
 #[test]
 fn replayed_create_updates_only_the_acl_and_the_parent() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
     fixture.apply(3, &set("/a", "later", 1));
     let mut txn = create("/a", 5);
@@ -89,7 +90,7 @@ fn replayed_create_updates_only_the_acl_and_the_parent() {
     if let Txn::Create(_, create) = &mut txn {
         create.acl.clone_from(&read_only);
     }
-    assert_eq!(fixture.apply(4, &txn), Outcome::Failed(ErrorCode::NodeExists));
+    assert_eq!(fixture.apply(4, &txn), TxnOutcome::Failed(ErrorCode::NodeExists));
     let node = fixture.tree.node("/a").unwrap();
     assert_eq!(node.data(), Some(&b"later"[..]));
     assert_eq!((node.persisted().czxid, node.persisted().version), (Zxid(2), 1));
@@ -100,7 +101,7 @@ fn replayed_create_updates_only_the_acl_and_the_parent() {
 
 #[test]
 fn parent_cversion_never_decreases_and_minus_one_increments_it() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 7));
     fixture.apply(3, &create("/b", 3));
     assert_eq!((fixture.persisted("/").cversion, fixture.persisted("/").pzxid), (7, Zxid(2)));
@@ -110,7 +111,7 @@ fn parent_cversion_never_decreases_and_minus_one_increments_it() {
 
 #[test]
 fn a_create_below_a_missing_parent_or_with_an_impossible_path_does_nothing() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let before = fixture.tree.digest();
     for (path, code) in [
         ("/x/y", ErrorCode::NoNode),
@@ -120,7 +121,7 @@ fn a_create_below_a_missing_parent_or_with_an_impossible_path_does_nothing() {
         ("/", ErrorCode::BadArguments),
         ("/zookeeper/", ErrorCode::BadArguments),
     ] {
-        assert_eq!(fixture.apply(2, &create(path, 1)), Outcome::Failed(code), "{path}");
+        assert_eq!(fixture.apply(2, &create(path, 1)), TxnOutcome::Failed(code), "{path}");
     }
     assert_eq!((fixture.tree.digest(), fixture.tree.len()), (before, 4));
     assert_eq!(fixture.tree.last_zxid(), Zxid(2));
@@ -128,7 +129,7 @@ fn a_create_below_a_missing_parent_or_with_an_impossible_path_does_nothing() {
 
 #[test]
 fn ephemeral_container_and_ttl_znodes_are_indexed() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(1, &create_with("/e", 1, true));
     let container = CreateTxn { path: "/c".into(), acl: Acl::open(), parent_cversion: 2, ..CreateTxn::default() };
     fixture.apply(2, &Txn::CreateContainer(container.clone()));
@@ -153,21 +154,21 @@ fn ephemeral_container_and_ttl_znodes_are_indexed() {
 
 #[test]
 fn a_delete_raises_the_parents_pzxid_even_when_the_node_is_gone() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
-    assert_eq!(fixture.apply(5, &delete("/a")), Outcome::Deleted);
-    assert_eq!(fixture.changes, [Change::Deleted { path: "/a".into(), acl: open(), parent_acl: open() }]);
+    assert_eq!(fixture.apply(5, &delete("/a")), TxnOutcome::Deleted);
+    assert_eq!(fixture.changes, [TreeChange::Deleted { path: "/a".into(), acl: open(), parent_acl: open() }]);
     assert_eq!((fixture.persisted("/").pzxid, fixture.persisted("/").cversion), (Zxid(5), 1));
-    assert_eq!(fixture.apply(7, &delete("/a")), Outcome::Failed(ErrorCode::NoNode));
+    assert_eq!(fixture.apply(7, &delete("/a")), TxnOutcome::Failed(ErrorCode::NoNode));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(7));
     fixture.apply(6, &delete("/a"));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(7), "pzxid must never decrease");
-    assert_eq!(fixture.apply(8, &delete("/")), Outcome::Failed(ErrorCode::BadArguments));
+    assert_eq!(fixture.apply(8, &delete("/")), TxnOutcome::Failed(ErrorCode::BadArguments));
 }
 
 #[test]
 fn replayed_delete_removes_descendants_created_later() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let fresh = fixture.tree.digest();
     fixture.apply(2, &create("/p", 1));
     fixture.apply(3, &create("/p/c", 1));
@@ -181,21 +182,21 @@ fn replayed_delete_removes_descendants_created_later() {
 
 #[test]
 fn set_data_takes_version_zxid_and_time_and_may_set_null() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
     let outcome = fixture.apply(9, &set("/a", "longer", 4));
     let stat = fixture.tree.node("/a").unwrap().stat();
     assert_eq!((stat.version, stat.mzxid, stat.mtime, stat.czxid), (4, Zxid(9), 1009, Zxid(2)));
-    assert_eq!(outcome, Outcome::DataSet { stat });
+    assert_eq!(outcome, TxnOutcome::DataSet { stat });
     let null = Txn::SetData { path: "/a".into(), data: None, version: 5 };
     fixture.apply(10, &null);
     assert_eq!(fixture.tree.node("/a").unwrap().data(), None);
-    assert_eq!(fixture.apply(11, &set("/b", "x", 1)), Outcome::Failed(ErrorCode::NoNode));
+    assert_eq!(fixture.apply(11, &set("/b", "x", 1)), TxnOutcome::Failed(ErrorCode::NoNode));
 }
 
 #[test]
 fn set_acl_changes_only_the_acl_and_aversion() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(2, &create("/a", 1));
     let acl = vec![Acl::new(Perms::READ, "ip", "127.0.0.1")];
     fixture.apply(3, &Txn::SetAcl { path: "/a".into(), acl: acl.clone(), version: 1 });
@@ -206,13 +207,13 @@ fn set_acl_changes_only_the_acl_and_aversion() {
 
 #[test]
 fn a_failed_multi_changes_nothing() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let before = fixture.tree.digest();
     let outcome = fixture.apply(2, &Txn::Multi(vec![create("/a", 1), Txn::Error { err: -103 }, create("/b", 1)]));
     assert_eq!(
         outcome,
-        Outcome::Multi(
-            [ErrorCode::Ok, ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency].map(Outcome::Failed).to_vec()
+        TxnOutcome::Multi(
+            [ErrorCode::Ok, ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency].map(TxnOutcome::Failed).to_vec()
         )
     );
     assert_eq!((fixture.tree.digest(), fixture.tree.last_zxid()), (before, Zxid(2)));
@@ -220,13 +221,13 @@ fn a_failed_multi_changes_nothing() {
 
 #[test]
 fn a_multi_applies_its_parts_in_order_under_one_zxid() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let check = Txn::Check { path: "/a".into(), version: 1 };
     let outcome = fixture.apply(2, &Txn::Multi(vec![create("/a", 1), check, create("/a/b", 1), delete("/a/b")]));
-    let Outcome::Multi(outcomes) = outcome else { panic!("not a multi") };
+    let TxnOutcome::Multi(outcomes) = outcome else { panic!("not a multi") };
     assert!(matches!(
         outcomes[..],
-        [Outcome::Created { .. }, Outcome::Checked, Outcome::Created { .. }, Outcome::Deleted]
+        [TxnOutcome::Created { .. }, TxnOutcome::Checked, TxnOutcome::Created { .. }, TxnOutcome::Deleted]
     ));
     assert_eq!(fixture.changes.len(), 3);
     assert_eq!(fixture.persisted("/a").pzxid, Zxid(2));
@@ -234,18 +235,18 @@ fn a_multi_applies_its_parts_in_order_under_one_zxid() {
 
 #[test]
 fn close_session_deletes_listed_and_unlisted_ephemerals() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     fixture.apply(1, &create_with("/listed", 1, true));
     fixture.apply(2, &create_with("/unlisted", 2, true));
     let close = Txn::CloseSession { paths: Some(vec!["/listed".into(), "/gone".into()]) };
-    assert_eq!(fixture.apply(3, &close), Outcome::SessionClosed);
+    assert_eq!(fixture.apply(3, &close), TxnOutcome::SessionClosed);
     assert_eq!((fixture.tree.len(), fixture.tree.ephemeral_count()), (4, 0));
     assert_eq!(fixture.persisted("/").pzxid, Zxid(3));
 }
 
 #[test]
 fn children_survive_any_order_of_deletes() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     for n in 0..200 {
         fixture.apply(n + 1, &create(&format!("/{n}"), n as i32 + 1));
     }
@@ -262,7 +263,7 @@ fn children_survive_any_order_of_deletes() {
 
 #[test]
 fn the_configuration_is_written_without_a_transaction() {
-    let mut fixture = Fixture::new();
+    let mut fixture = TestTree::new();
     let digest = fixture.tree.digest();
     fixture.tree.set_config(b"server.1=...", Zxid(0x1_0000_0000), 77);
     let stat = fixture.tree.node(crate::state::tree::CONFIG_PATH).unwrap().stat();

@@ -12,8 +12,8 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclKey;
-use super::effect::{self, NewNode, NodeAt, OpEffect, ZnodeStore, internal_path};
-use super::node::{Node as Applied, NodeKind};
+use super::effect::{self, LocatedNode, NewNode, OpEffect, ZnodeStore, internal_path};
+use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
@@ -32,7 +32,7 @@ pub struct PendingNode {
 }
 
 impl PendingNode {
-    fn from_applied(tree: &DataTree, node: &Applied) -> Self {
+    fn from_applied(tree: &DataTree, node: &StoredNode) -> Self {
         PendingNode {
             stat: node.stat(),
             children: node.children().len() as u32,
@@ -52,7 +52,7 @@ struct ChangedNode {
 
 /// The pending state of one path.
 #[derive(Debug)]
-struct PendingEntry {
+struct OverlayEntry {
     path: Box<str>,
     /// The hash of `path`.
     hash: u64,
@@ -73,7 +73,7 @@ struct UndoRecord {
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
 #[derive(Debug)]
 pub struct PendingTree {
-    entries: Slab<PendingEntry>,
+    entries: Slab<OverlayEntry>,
     index: HashTable<usize>,
     hasher: FixedState,
     /// Entry keys in zxid order. A key appears once for each proposal that changes it.
@@ -145,7 +145,7 @@ impl PendingTree {
 
     /// Records the effect of a validated transaction. For a multi, call this once for each operation.
     pub fn stage(&mut self, tree: &DataTree, header: &TxnHeader, txn: &Txn) {
-        let mut writer = ProposalWriter { pending: self, tree, zxid: header.zxid };
+        let mut writer = OverlayWriter { pending: self, tree, zxid: header.zxid };
         // Errors can be ignored, because validation has already rejected invalid transactions.
         if let Ok(OpEffect::Deleted(at)) = effect::execute(&mut writer, header, txn) {
             writer.remove(at);
@@ -157,7 +157,7 @@ impl PendingTree {
         let unchanged = self.unchanged_ephemerals(tree, session);
         let mut paths: Vec<String> = unchanged.chain(self.changed_ephemerals(session).map(str::to_owned)).collect();
         paths.sort_unstable();
-        let mut writer = ProposalWriter { pending: self, tree, zxid };
+        let mut writer = OverlayWriter { pending: self, tree, zxid };
         for path in &paths {
             if let Ok(at) = effect::delete(&mut writer, zxid, path) {
                 writer.remove(at);
@@ -195,7 +195,7 @@ impl PendingTree {
     /// Adds an empty entry for a path that has none, and returns its key.
     fn add(&mut self, path: &str, zxid: Zxid) -> usize {
         let hash = self.hasher.hash_one(path);
-        let key = self.entries.insert(PendingEntry { path: path.into(), hash, zxid, node: None });
+        let key = self.entries.insert(OverlayEntry { path: path.into(), hash, zxid, node: None });
         self.index.insert_unique(hash, key, |key| self.entries.get(*key).map_or(0, |entry| entry.hash));
         self.undo.push(UndoRecord { key, entry: None });
         self.by_zxid.push_back((zxid, key));
@@ -239,7 +239,7 @@ impl PendingTree {
 }
 
 /// A `ZnodeStore` that records one proposal's changes in the overlay.
-struct ProposalWriter<'a> {
+struct OverlayWriter<'a> {
     pending: &'a mut PendingTree,
     tree: &'a DataTree,
     zxid: Zxid,
@@ -254,10 +254,10 @@ enum NodeHandle {
     Applied(u32),
 }
 
-impl ProposalWriter<'_> {
+impl OverlayWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: NodeAt<'_, NodeHandle>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: LocatedNode<'_, NodeHandle>) -> Option<usize> {
         let found = match at.handle {
             NodeHandle::Changed(key) => Some(key),
             NodeHandle::Applied(_) => self.pending.find(at.path),
@@ -275,7 +275,7 @@ impl ProposalWriter<'_> {
         Some(key)
     }
 
-    fn change(&mut self, at: NodeAt<'_, NodeHandle>, change: impl FnOnce(&mut ChangedNode)) {
+    fn change(&mut self, at: LocatedNode<'_, NodeHandle>, change: impl FnOnce(&mut ChangedNode)) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
         let before = node.digest;
@@ -284,7 +284,7 @@ impl ProposalWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: NodeAt<'_, NodeHandle>) {
+    fn remove(&mut self, at: LocatedNode<'_, NodeHandle>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -292,21 +292,21 @@ impl ProposalWriter<'_> {
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
-            self.count_children(NodeAt { handle, path }, |children| children.saturating_sub(1));
+            self.count_children(LocatedNode { handle, path }, |children| children.saturating_sub(1));
         }
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(&mut self, parent: NodeAt<'_, NodeHandle>, count: impl FnOnce(u32) -> u32) {
+    fn count_children(&mut self, parent: LocatedNode<'_, NodeHandle>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
-            && let Some(PendingEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
+            && let Some(OverlayEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
             parent.state.children = count(parent.state.children);
         }
     }
 }
 
-impl ZnodeStore for ProposalWriter<'_> {
+impl ZnodeStore for OverlayWriter<'_> {
     type NodeHandle = NodeHandle;
 
     fn find(&self, path: &str) -> Option<NodeHandle> {
@@ -319,7 +319,7 @@ impl ZnodeStore for ProposalWriter<'_> {
     fn insert(&mut self, new: NewNode<'_, NodeHandle>) -> NodeHandle {
         let NewNode { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-        self.count_children(NodeAt { handle: parent, path: parent_path }, |children| children + 1);
+        self.count_children(LocatedNode { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
                 self.pending.touch(key, self.zxid);
@@ -337,11 +337,16 @@ impl ZnodeStore for ProposalWriter<'_> {
         NodeHandle::Changed(key)
     }
 
-    fn update_stat(&mut self, at: NodeAt<'_, NodeHandle>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: LocatedNode<'_, NodeHandle>, change: impl FnOnce(&mut StatPersisted)) {
         self.change(at, |node| change(&mut node.state.stat));
     }
 
-    fn set_data(&mut self, at: NodeAt<'_, NodeHandle>, data: Option<&[u8]>, change: impl FnOnce(&mut StatPersisted)) {
+    fn set_data(
+        &mut self,
+        at: LocatedNode<'_, NodeHandle>,
+        data: Option<&[u8]>,
+        change: impl FnOnce(&mut StatPersisted),
+    ) {
         self.change(at, |node| {
             node.body_crc = digest::body_crc(at.path, data);
             node.state.data_length = data.map_or(0, <[u8]>::len);
@@ -349,7 +354,7 @@ impl ZnodeStore for ProposalWriter<'_> {
         });
     }
 
-    fn set_acl(&mut self, at: NodeAt<'_, NodeHandle>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: LocatedNode<'_, NodeHandle>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

@@ -103,7 +103,7 @@ fn close_deletes_applied_and_pending_ephemerals() {
         proposals.push(propose(&tree, &mut pending, zxid, session, txn));
     }
     proposals.push(propose(&tree, &mut pending, 5, 7, Txn::Delete { path: "/b".to_owned() }));
-    // The first two creates are applied. The deletion of `/b` and the creation of `/d` are still pending.
+    // Apply the creates of `/b` and `/a`. The creates of `/c` and `/d` and the deletion of `/b` stay pending.
     for (header, txn) in &proposals[..2] {
         tree.apply(header, txn, &mut Vec::new());
         pending.applied(header.zxid);

@@ -1,13 +1,13 @@
 //! Tracks which subtrees have a quota, and their current usage. Limits are enforced earlier, when a write is validated.
 //!
 //! A path has a quota while its `zookeeper_limits` znode exists. Usage is stored in the sibling `zookeeper_stats`
-//! znode, whose data is overwritten on every change in the subtree. That update is not a transaction, leaves the
-//! znode's versions and zxids unchanged, and triggers no watch.
+//! znode, whose data is overwritten whenever the usage changes. A change counts only towards the nearest quota. The
+//! update of the stats znode is not a transaction, leaves its versions and zxids unchanged, and triggers no watch.
 
 use std::collections::BTreeSet;
 
 use super::DataTree;
-use super::effect::NodeAt;
+use super::effect::LocatedNode;
 use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
 
 /// The set of paths that have a quota. The root is stored as the empty path.
@@ -107,7 +107,7 @@ impl DataTree {
         match Quota::from_data(data) {
             Ok(mut used) => {
                 used.set_used(used.count().saturating_add(znodes), used.bytes().saturating_add(bytes));
-                self.put_stats(NodeAt { handle: slot, path: &path }, &used);
+                self.put_stats(LocatedNode { handle: slot, path: &path }, &used);
             }
             Err(error) => {
                 tracing::warn!(path = subject, %error, "cannot parse quota stats; recomputing usage");
@@ -129,10 +129,10 @@ impl DataTree {
             bytes += node.data_length().unwrap_or(0) as i64;
             stack.extend_from_slice(node.children());
         }
-        self.put_stats(NodeAt { handle, path: &path }, &Quota::used(znodes, bytes));
+        self.put_stats(LocatedNode { handle, path: &path }, &Quota::used(znodes, bytes));
     }
 
-    fn put_stats(&mut self, at: NodeAt<'_, u32>, used: &Quota) {
+    fn put_stats(&mut self, at: LocatedNode<'_, u32>, used: &Quota) {
         self.set_data_without_quota(at, Some(used.to_string().as_bytes()), |_| {});
     }
 }

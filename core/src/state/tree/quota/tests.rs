@@ -1,27 +1,27 @@
 //! Tests for how changes to the tree update quota usage.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::state::tree::{DataTree, Outcome, SnapshotCursor, TreeLoader};
+use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader, TxnOutcome};
 use crate::wire::quota::{Quota, QuotaNode};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, Stat, Zxid};
 
-struct Fixture {
+struct QuotaTestTree {
     tree: DataTree,
     zxid: i64,
 }
 
-impl Fixture {
+impl QuotaTestTree {
     /// Creates `/p` (3 bytes) and `/p/a` (2 bytes), and then sets a quota on `/p`.
     fn with_quota() -> Self {
-        let mut fixture = Fixture { tree: DataTree::new(), zxid: 0 };
+        let mut fixture = QuotaTestTree { tree: DataTree::new(), zxid: 0 };
         fixture.create("/p", "123");
         fixture.create("/p/a", "12");
         fixture.make_quota("/p");
         fixture
     }
 
-    fn apply(&mut self, txn: &Txn) -> Outcome {
+    fn apply(&mut self, txn: &Txn) -> TxnOutcome {
         self.zxid += 1;
         let header = TxnHeader { client_id: 7, cxid: 1, zxid: Zxid(self.zxid), time_ms: 1, kind: txn.kind().code() };
         self.tree.apply(&header, txn, &mut Vec::new())
@@ -35,7 +35,7 @@ impl Fixture {
         let acl = Acl::open();
         let create = CreateTxn { path: path.into(), data: Some(data.into()), acl, ephemeral, parent_cversion: -1 };
         match self.apply(&Txn::Create(false, create)) {
-            Outcome::Created { stat, .. } => stat,
+            TxnOutcome::Created { stat, .. } => stat,
             other => panic!("{path}: {other:?}"),
         }
     }
@@ -45,7 +45,7 @@ impl Fixture {
     }
 
     fn delete(&mut self, path: &str) {
-        assert_eq!(self.apply(&Txn::Delete { path: path.into() }), Outcome::Deleted);
+        assert_eq!(self.apply(&Txn::Delete { path: path.into() }), TxnOutcome::Deleted);
     }
 
     fn make_quota(&mut self, subject: &str) {
@@ -68,7 +68,7 @@ impl Fixture {
 
 #[test]
 fn usage_is_computed_on_creation_and_tracks_every_change() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     assert_eq!(fixture.used("/p"), "count=2,bytes=5");
     fixture.create("/p/a/b", "1234");
     assert_eq!(fixture.used("/p"), "count=3,bytes=9");
@@ -87,7 +87,7 @@ fn usage_is_computed_on_creation_and_tracks_every_change() {
 
 #[test]
 fn usage_updates_do_not_change_the_stats_znode_version() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     let path = QuotaNode::Stats.path("/p");
     let before = fixture.tree.node(&path).unwrap().stat();
     let digest = fixture.tree.digest();
@@ -111,7 +111,7 @@ fn real_size(tree: &DataTree, path: &str) -> u64 {
 
 #[test]
 fn only_the_nearest_quota_counts_a_change() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     fixture.make_quota("/p/a");
     fixture.create("/p/a/b", "1");
     assert_eq!((fixture.used("/p").as_str(), fixture.used("/p/a").as_str()), ("count=2,bytes=5", "count=2,bytes=3"));
@@ -124,7 +124,7 @@ fn only_the_nearest_quota_counts_a_change() {
 
 #[test]
 fn creating_the_stats_znode_reports_the_requested_data_length() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     fixture.delete(&QuotaNode::Stats.path("/p"));
     let stat = fixture.create(&QuotaNode::Stats.path("/p"), "count=-1,bytes=-1");
     assert_eq!(stat.data_length, 17);
@@ -133,7 +133,7 @@ fn creating_the_stats_znode_reports_the_requested_data_length() {
 
 #[test]
 fn unparsable_stats_are_recomputed() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     fixture.set(&QuotaNode::Stats.path("/p"), "much");
     assert_eq!(fixture.tree.quota("/p/a").unwrap().unwrap().used, None);
     fixture.create("/p/x", "123456");
@@ -142,7 +142,7 @@ fn unparsable_stats_are_recomputed() {
 
 #[test]
 fn a_quota_of_the_root_is_kept_and_counts_nothing() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     fixture.create("/zookeeper/quota/zookeeper_limits", "count=1,bytes=1");
     fixture.create("/zookeeper/quota/zookeeper_stats", "");
     let at_first = fixture.used("");
@@ -152,7 +152,7 @@ fn a_quota_of_the_root_is_kept_and_counts_nothing() {
 
 #[test]
 fn quota_applies_to_its_path_and_all_descendants() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     for path in ["/p", "/p/a", "/p/a/not/there"] {
         let quota = fixture.tree.quota(path).unwrap().unwrap();
         assert_eq!((quota.path.as_str(), quota.limits.count(), quota.used), ("/p", 10, Some(Quota::used(2, 5))));
@@ -162,10 +162,11 @@ fn quota_applies_to_its_path_and_all_descendants() {
     assert_eq!(fixture.tree.quota("/p").unwrap_err().part, "few");
 }
 
-/// In a fuzzy snapshot, znode data may be newer than the quota stats.
+/// Loading a snapshot must recompute quota usage, because in a fuzzy snapshot znode data may be newer than the quota
+/// stats.
 #[test]
 fn usage_is_recomputed_after_loading_a_snapshot() {
-    let mut fixture = Fixture::with_quota();
+    let mut fixture = QuotaTestTree::with_quota();
     fixture.set(&QuotaNode::Stats.path("/p"), "count=70,bytes=70");
     let mut loader = TreeLoader::new(0);
     SnapshotCursor::new(&fixture.tree).next_batch(&fixture.tree, usize::MAX, |visited| {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::PathVersion;
+use menagerie_core::wire::proto::PathVersionRequest;
 
 use crate::TestResult;
 use crate::harness::raw::{RawConnection, create_request};
@@ -20,15 +20,15 @@ const SESSION_TIMEOUT_MS: i32 = 6_000;
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A client that tries to make a server allocate memory. Dropping it closes all its connections.
-pub(super) struct Attacker {
+pub(super) struct MemoryAttacker {
     port: u16,
     /// The connections that stay open during the attack.
     connections: Vec<RawConnection>,
 }
 
-impl Attacker {
+impl MemoryAttacker {
     pub(super) fn new(port: u16) -> Self {
-        Attacker { port, connections: Vec::new() }
+        MemoryAttacker { port, connections: Vec::new() }
     }
 
     /// Opens all connections and writes enough data to fill the members' in-memory cache of recent transactions.
@@ -38,7 +38,7 @@ impl Attacker {
         let data = Bytes::from(vec![7; 900_000]);
         for xid in 0..60 {
             first.request(xid, OpCode::Create, &create_request("/warm", data.clone()))?;
-            first.request(xid, OpCode::Delete, &PathVersion { path: "/warm".into(), version: -1 })?;
+            first.request(xid, OpCode::Delete, &PathVersionRequest { path: "/warm".into(), version: -1 })?;
         }
         Ok(())
     }

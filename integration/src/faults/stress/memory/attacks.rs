@@ -6,37 +6,37 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, MultiOp, MultiRequest, PathRequest, PathVersion, SetDataRequest,
-    SetWatches2,
+    AddWatchRequest, AuthPacket, ConnectRequest, MultiOp, MultiRequest, PathRequest, PathVersionRequest,
+    SetDataRequest, SetWatches2,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, Id, OpCode, Perms, frame};
 
-use super::attacker::{Attacker, CONNECTIONS};
+use super::attacker::{CONNECTIONS, MemoryAttacker};
 use crate::TestResult;
 use crate::harness::raw::{create_request, request_frame, set_data_request};
 
 /// A named attack on a server's memory.
-pub(super) struct Attack {
+pub(super) struct MemoryAttack {
     pub(super) name: &'static str,
     /// Runs the attack and returns a short summary for the report.
-    pub(super) run: fn(&mut Attacker) -> TestResult<String>,
+    pub(super) run: fn(&mut MemoryAttacker) -> TestResult<String>,
 }
 
 #[rustfmt::skip]
-pub(super) const ATTACKS: &[Attack] = &[
-    Attack { name: "watches", run: watches },
-    Attack { name: "watches-again", run: restored_watches },
-    Attack { name: "identities", run: identities },
-    Attack { name: "half-frames", run: partial_frames },
-    Attack { name: "requests", run: requests },
-    Attack { name: "multis", run: multis },
-    Attack { name: "replies", run: replies },
-    Attack { name: "events", run: events },
-    Attack { name: "access-lists", run: large_acls },
-    Attack { name: "connections", run: connections },
-    Attack { name: "words", run: four_letter_words },
+pub(super) const ATTACKS: &[MemoryAttack] = &[
+    MemoryAttack { name: "watches", run: watches },
+    MemoryAttack { name: "watches-again", run: restored_watches },
+    MemoryAttack { name: "identities", run: identities },
+    MemoryAttack { name: "half-frames", run: partial_frames },
+    MemoryAttack { name: "requests", run: requests },
+    MemoryAttack { name: "multis", run: multis },
+    MemoryAttack { name: "replies", run: replies },
+    MemoryAttack { name: "events", run: events },
+    MemoryAttack { name: "access-lists", run: large_acls },
+    MemoryAttack { name: "connections", run: connections },
+    MemoryAttack { name: "words", run: four_letter_words },
     // Must be last: the server temporarily refuses new sessions from an address that has abandoned this many.
-    Attack { name: "sessions", run: sessions },
+    MemoryAttack { name: "sessions", run: sessions },
 ];
 
 /// A payload length in bytes that is close to the maximum request size.
@@ -45,7 +45,7 @@ const LARGE_LEN: usize = 1_000_000;
 const ATTACK_DURATION: Duration = Duration::from_secs(10);
 
 /// Sets one-shot watches on paths of nearly the maximum length.
-fn watches(attacker: &mut Attacker) -> TestResult<String> {
+fn watches(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let first = attacker.first()?;
     let mut refused = 0;
     for number in 0..300 {
@@ -57,7 +57,7 @@ fn watches(attacker: &mut Attacker) -> TestResult<String> {
 }
 
 /// Sets many watches on short paths with `setWatches2`, as a client does after reconnecting.
-fn restored_watches(attacker: &mut Attacker) -> TestResult<String> {
+fn restored_watches(attacker: &mut MemoryAttacker) -> TestResult<String> {
     const WATCHES_PER_REQUEST: usize = 20_000;
     let mut set = 0;
     'connections: for _ in 0..2 {
@@ -80,7 +80,7 @@ fn restored_watches(attacker: &mut Attacker) -> TestResult<String> {
 }
 
 /// Authenticates with many identities on each connection, then sends many writes that carry these identities.
-fn identities(attacker: &mut Attacker) -> TestResult<String> {
+fn identities(attacker: &mut MemoryAttacker) -> TestResult<String> {
     attacker.open_all()?;
     let auth_frame = |number| {
         let auth = Some(format!("{number:0>200}:secret").into());
@@ -94,14 +94,14 @@ fn identities(attacker: &mut Attacker) -> TestResult<String> {
 }
 
 /// Sends large requests without their last byte.
-fn partial_frames(attacker: &mut Attacker) -> TestResult<String> {
+fn partial_frames(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let whole = request_frame(1, OpCode::SetData, &set_data_request("/none", large_payload()));
     let sent = attacker.flood(1, &whole[..whole.len() - 1])?;
     Ok(format!("{sent} MB of unfinished requests"))
 }
 
 /// Pipelines large writes.
-fn requests(attacker: &mut Attacker) -> TestResult<String> {
+fn requests(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let write = request_frame(1, OpCode::SetData, &set_data_request("/none", large_payload()));
     let sent = attacker.flood(30, &write)?;
     Ok(format!("{sent} MB of writes"))
@@ -109,24 +109,24 @@ fn requests(attacker: &mut Attacker) -> TestResult<String> {
 
 /// Sends multis with as many small operations as fit in a request. Each operation expands to a record with a path and a
 /// result.
-fn multis(attacker: &mut Attacker) -> TestResult<String> {
-    let check = MultiOp::Check(PathVersion { path: "/".into(), version: -1 });
+fn multis(attacker: &mut MemoryAttacker) -> TestResult<String> {
+    let check = MultiOp::Check(PathVersionRequest { path: "/".into(), version: -1 });
     let multi = request_frame(1, OpCode::Multi, &MultiRequest { ops: vec![check; LARGE_LEN / 20] });
     let sent = attacker.flood(10, &multi)?;
     Ok(format!("{sent} MB of operations of 18 bytes"))
 }
 
 /// Reads a large znode many times without receiving the replies.
-fn replies(attacker: &mut Attacker) -> TestResult<String> {
+fn replies(attacker: &mut MemoryAttacker) -> TestResult<String> {
     attacker.first()?.request(1, OpCode::Create, &create_request("/big", large_payload()))?;
     let read = request_frame(1, OpCode::GetData, &PathRequest { path: "/big".into(), watch: false });
     attacker.flood(1, &read.repeat(5000))?;
-    attacker.open()?.request(1, OpCode::Delete, &PathVersion { path: "/big".into(), version: -1 })?;
+    attacker.open()?.request(1, OpCode::Delete, &PathVersionRequest { path: "/big".into(), version: -1 })?;
     Ok(format!("{} GB requested and not read", CONNECTIONS * 5000 * LARGE_LEN / 1_000_000_000))
 }
 
 /// Watches the whole tree and triggers large events without receiving them.
-fn events(attacker: &mut Attacker) -> TestResult<String> {
+fn events(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let watch = AddWatchRequest { path: "/".into(), mode: AddWatchMode::PersistentRecursive.code() };
     attacker.flood(1, &request_frame(1, OpCode::AddWatch, &watch))?;
     let path = format!("/{}", "7".repeat(50_000));
@@ -136,12 +136,12 @@ fn events(attacker: &mut Attacker) -> TestResult<String> {
     for xid in 0..400 {
         writer.request(xid, OpCode::SetData, &set)?;
     }
-    writer.request(1, OpCode::Delete, &PathVersion { path, version: -1 })?;
+    writer.request(1, OpCode::Delete, &PathVersionRequest { path, version: -1 })?;
     Ok("400 of 50 kB per connection, none read".into())
 }
 
 /// Creates and deletes znodes whose ACLs fill a whole request.
-fn large_acls(attacker: &mut Attacker) -> TestResult<String> {
+fn large_acls(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let first = attacker.first()?;
     for number in 0..100 {
         let entry = |user| Acl { perms: Perms::ALL, id: Id::new("digest", format!("{number}-{user}:x")) };
@@ -150,13 +150,13 @@ fn large_acls(attacker: &mut Attacker) -> TestResult<String> {
             ..create_request("/listed", "")
         };
         first.request(number, OpCode::Create, &request)?;
-        first.request(number, OpCode::Delete, &PathVersion { path: "/listed".into(), version: -1 })?;
+        first.request(number, OpCode::Delete, &PathVersionRequest { path: "/listed".into(), version: -1 })?;
     }
     Ok("100 of 25000 entries".into())
 }
 
 /// Opens sessions and drops their connections without closing them, from `CONNECTIONS` threads.
-fn sessions(attacker: &mut Attacker) -> TestResult<String> {
+fn sessions(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let (attacker, began) = (&*attacker, Instant::now());
     let open = || {
         let mut opened = 0;
@@ -174,7 +174,7 @@ fn sessions(attacker: &mut Attacker) -> TestResult<String> {
 }
 
 /// Opens connections that send nothing, or only part of a connect request.
-fn connections(attacker: &mut Attacker) -> TestResult<String> {
+fn connections(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let connect_frame = frame::encode(&ConnectRequest::default());
     // The first connection must succeed.
     attacker.connect()?;
@@ -190,7 +190,7 @@ fn connections(attacker: &mut Attacker) -> TestResult<String> {
 }
 
 /// Sets many watches, then sends `wchc` on every connection without reading the response.
-fn four_letter_words(attacker: &mut Attacker) -> TestResult<String> {
+fn four_letter_words(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let mut watcher = attacker.open()?;
     for batch in 0..10 {
         let path = |number| format!("/a/usual/path/{batch}/{number:0>10}");

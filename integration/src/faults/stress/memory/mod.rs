@@ -12,9 +12,9 @@ use clap::builder::PossibleValuesParser;
 
 use super::{StressReport, StressTarget};
 use crate::TestResult;
-use crate::harness::ensemble::Ensemble;
+use crate::harness::ensemble::ProcessEnsemble;
 use crate::harness::process;
-use attacker::Attacker;
+use attacker::MemoryAttacker;
 
 /// Limit on a member's peak resident memory. The large-writes scenario uses the same limit.
 const MAX_RSS_KIB: u64 = 600 << 10;
@@ -28,24 +28,24 @@ const HOLD_TIME: Duration = Duration::from_secs(2);
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The scenario's options.
+/// The options of the memory scenario.
 #[derive(Clone, Debug, clap::Args)]
-pub struct MemoryOptions {
+pub struct MemoryStressOptions {
     /// The attacks to run; all by default
     #[arg(value_name = "ATTACK", value_parser = PossibleValuesParser::new(ATTACKS.iter().map(|attack| attack.name)))]
     only: Vec<String>,
 }
 
-/// Runs the scenario.
+/// Runs the selected attacks, and reports the members' memory during and after each one.
 ///
 /// # Errors
 /// Fails if the ensemble is unusable.
-pub fn run(target: &StressTarget, options: &MemoryOptions) -> TestResult<StressReport> {
+pub fn run(target: &StressTarget, options: &MemoryStressOptions) -> TestResult<StressReport> {
     let mut ensemble = target.builder()?.set("maxClientCnxns", "60").start()?;
     let follower = ensemble.follower()?;
     let port = ensemble.member(follower).spec().client_address().port();
     // Warm up first, so that one-time allocations are not attributed to an attack.
-    Attacker::new(port).warm_up()?;
+    MemoryAttacker::new(port).warm_up()?;
     thread::sleep(SETTLE_TIME);
     let start = for_each_member(&ensemble, process::rss_kib)?;
     let mut report = StressReport::new("memory attacks by one client; resident MiB of the three members");
@@ -54,7 +54,7 @@ pub fn run(target: &StressTarget, options: &MemoryOptions) -> TestResult<StressR
         ATTACKS.iter().filter(|attack| options.only.is_empty() || options.only.iter().any(|name| name == attack.name))
     {
         for_each_member(&ensemble, process::reset_peak)?;
-        let mut attacker = Attacker::new(port);
+        let mut attacker = MemoryAttacker::new(port);
         let summary = (attack.run)(&mut attacker)?;
         thread::sleep(HOLD_TIME);
         drop(attacker);
@@ -74,13 +74,13 @@ pub fn run(target: &StressTarget, options: &MemoryOptions) -> TestResult<StressR
 }
 
 /// Calls `measure` with the process id of each member.
-fn for_each_member<T>(ensemble: &Ensemble, measure: impl Fn(u32) -> std::io::Result<T>) -> TestResult<Vec<T>> {
+fn for_each_member<T>(ensemble: &ProcessEnsemble, measure: impl Fn(u32) -> std::io::Result<T>) -> TestResult<Vec<T>> {
     let pids = ensemble.members().iter().map(|member| member.pid().ok_or("a member has exited"));
     pids.map(|pid| Ok(measure(pid?)?)).collect()
 }
 
 /// Waits until every member's memory is close to `start` again. Returns the last readings in KiB, and false on timeout.
-fn wait_until_released(ensemble: &Ensemble, start: &[u64]) -> TestResult<(Vec<u64>, bool)> {
+fn wait_until_released(ensemble: &ProcessEnsemble, start: &[u64]) -> TestResult<(Vec<u64>, bool)> {
     let since = Instant::now();
     loop {
         let now = for_each_member(ensemble, process::rss_kib)?;

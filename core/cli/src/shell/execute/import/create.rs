@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Call, CreateOptions, Created, Error, Version};
+use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
 use menagerie_core::wire::{ErrorCode, Stat};
 
-use super::super::super::failure::ShellError;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ZnodeRecord;
-use super::{CommandError, ImportJob};
+use super::{ExecuteError, ImportJob};
+use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
 const MAX_INFLIGHT: usize = 64;
@@ -18,26 +18,26 @@ const MAX_INFLIGHT: usize = 64;
 const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 
 /// A znode whose create or read request is in flight.
-struct PendingZnode {
+struct PendingZnodeImport {
     path: String,
     data: Vec<u8>,
-    request: PendingRequest,
+    request: ImportRequest,
 }
 
-enum PendingRequest {
-    Create(Call<Created>),
+enum ImportRequest {
+    Create(Call<CreatedNode>),
     /// Reads a znode that may already exist. Holds the error of the failed create, if one was attempted.
     Compare(Call<(Bytes, Stat)>, Option<Error>),
 }
 
 impl ImportJob<'_> {
-    pub(super) async fn create_all(&mut self) -> Result<(), CommandError> {
+    pub(super) async fn create_all(&mut self) -> Result<(), ExecuteError> {
         if !self.options.ephemerals {
             self.totals.skipped = self.file.ephemerals;
         }
         let mut reader = self.file.open()?;
         let progress = crate::progress::line();
-        let mut inflight: VecDeque<PendingZnode> = VecDeque::new();
+        let mut inflight: VecDeque<PendingZnodeImport> = VecDeque::new();
         let mut bytes = 0;
         while let Some((record, path)) = self.next_record(&mut reader)? {
             while inflight.len() >= MAX_INFLIGHT || (bytes > MAX_INFLIGHT_BYTES && !inflight.is_empty()) {
@@ -46,11 +46,11 @@ impl ImportJob<'_> {
             let data = record.data().map_err(ShellError::refused)?;
             bytes += data.len();
             let request = if self.options.dry_run {
-                PendingRequest::Compare(self.client.get_data(&path), None)
+                ImportRequest::Compare(self.client.get_data(&path), None)
             } else {
                 self.create(&record, &path, &data)?
             };
-            inflight.push_back(PendingZnode { path, data, request });
+            inflight.push_back(PendingZnodeImport { path, data, request });
             show_totals(&progress, "importing", self.totals.created, self.totals.bytes);
         }
         while !inflight.is_empty() {
@@ -59,7 +59,7 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    fn create(&self, record: &ZnodeRecord, path: &str, data: &[u8]) -> Result<PendingRequest, ShellError> {
+    fn create(&self, record: &ZnodeRecord, path: &str, data: &[u8]) -> Result<ImportRequest, ShellError> {
         let acl = record.acl().map_err(ShellError::refused)?;
         let mut options = CreateOptions::new(record.mode());
         if let Some(ttl) = record.ttl {
@@ -68,25 +68,25 @@ impl ImportJob<'_> {
         if acl != menagerie_core::wire::Acl::open() {
             options = options.acl(self.interim_acl.clone().unwrap_or(acl));
         }
-        Ok(PendingRequest::Create(self.client.create(path, data.to_vec(), options)))
+        Ok(ImportRequest::Create(self.client.create(path, data.to_vec(), options)))
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
-    async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnode>) -> Result<usize, CommandError> {
-        let Some(PendingZnode { path, data, request }) = inflight.pop_front() else { return Ok(0) };
+    async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnodeImport>) -> Result<usize, ExecuteError> {
+        let Some(PendingZnodeImport { path, data, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
-            PendingRequest::Create(call) => match call.await {
+            ImportRequest::Create(call) => match call.await {
                 Ok(_) => self.count_created(length),
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
-                    let request = PendingRequest::Compare(self.client.get_data(&path), Some(error));
-                    inflight.push_back(PendingZnode { path, data, request });
+                    let request = ImportRequest::Compare(self.client.get_data(&path), Some(error));
+                    inflight.push_back(PendingZnodeImport { path, data, request });
                     return Ok(0);
                 }
                 Err(error) => self.record_failure(error)?,
             },
-            PendingRequest::Compare(call, create_error) => match (call.await, create_error) {
+            ImportRequest::Compare(call, create_error) => match (call.await, create_error) {
                 (Ok((existing, stat)), _) => self.compare(&path, data, &existing, &stat).await?,
                 (Err(error), None) if error.is_no_node() => self.count_created(length),
                 (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(create_error)?,
@@ -102,7 +102,7 @@ impl ImportJob<'_> {
     }
 
     /// Compares an existing znode's data with the export. A difference is a conflict unless `-o` overwrites it.
-    async fn compare(&mut self, path: &str, data: Vec<u8>, existing: &Bytes, stat: &Stat) -> Result<(), CommandError> {
+    async fn compare(&mut self, path: &str, data: Vec<u8>, existing: &Bytes, stat: &Stat) -> Result<(), ExecuteError> {
         if *existing == data {
             self.totals.unchanged += 1;
             return Ok(());

@@ -2,15 +2,15 @@
 
 use std::io::{BufRead, BufReader, Read};
 
-use super::super::super::failure::ShellError;
 use super::super::super::record::{ExportLine, ZnodeRecord};
+use crate::shell::error::ShellError;
 
 /// Maximum line length in bytes. Comfortably fits a maximum-size znode whose data is entirely escaped.
 const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Summary of an export file that has passed validation.
 #[derive(Debug)]
-pub(super) struct ExportFile {
+pub(super) struct ValidatedExportFile {
     name: String,
     /// Root path of the exported subtree.
     pub(super) root: String,
@@ -20,7 +20,7 @@ pub(super) struct ExportFile {
     pub(super) ephemerals: u64,
 }
 
-impl ExportFile {
+impl ValidatedExportFile {
     /// Reads and validates the whole file.
     ///
     /// # Errors
@@ -38,14 +38,14 @@ impl ExportFile {
                     znodes += 1;
                     file.add(&record, &reader)?;
                 }
-                Some(ExportLine::EndMarker(end)) if end.znodes != znodes => {
+                Some(ExportLine::ExportEndMarker(end)) if end.znodes != znodes => {
                     let reason = format_args!("the end marker counts {} znodes, but the file has {znodes}", end.znodes);
                     return Err(reader.error_at_line(reason));
                 }
-                Some(ExportLine::EndMarker(_)) if reader.next_line()?.is_some() => {
+                Some(ExportLine::ExportEndMarker(_)) if reader.next_line()?.is_some() => {
                     return Err(reader.error_at_line("unexpected content after the end marker"));
                 }
-                Some(ExportLine::EndMarker(_)) => return Ok(file),
+                Some(ExportLine::ExportEndMarker(_)) => return Ok(file),
                 Some(ExportLine::ExportHeader(_)) => {
                     return Err(reader.error_at_line("a second export begins here (import each one separately)"));
                 }
@@ -102,7 +102,7 @@ impl ExportReader {
             match self.next_line()? {
                 Some(ExportLine::Znode(record)) => return Ok(Some(record)),
                 Some(ExportLine::ExportHeader(_)) => {}
-                Some(ExportLine::EndMarker(_)) => return Ok(None),
+                Some(ExportLine::ExportEndMarker(_)) => return Ok(None),
                 None => return Err(self.error_at_line("the end marker is missing")),
             }
         }
@@ -132,10 +132,10 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
     use super::*;
 
-    fn check(text: &str) -> Result<ExportFile, String> {
+    fn check(text: &str) -> Result<ValidatedExportFile, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
-        ExportFile::check(file.path().to_str().unwrap()).map_err(|failure| failure.to_string())
+        ValidatedExportFile::check(file.path().to_str().unwrap()).map_err(|failure| failure.to_string())
     }
 
     #[test]
@@ -157,7 +157,9 @@ mod tests {
             let error = check(&text).unwrap_err();
             assert!(error.contains(words), "{text}: {error}");
         }
-        assert!(ExportFile::check("/nowhere/x").unwrap_err().to_string().starts_with("cannot read /nowhere/x"));
+        assert!(
+            ValidatedExportFile::check("/nowhere/x").unwrap_err().to_string().starts_with("cannot read /nowhere/x")
+        );
     }
 
     #[test]
@@ -165,7 +167,7 @@ mod tests {
         let text = tempfile::NamedTempFile::new().unwrap();
         let head = "{\"export\":1,\"root\":\"/a\"}\n";
         std::fs::write(text.path(), format!("{head}{{\"path\":\"/a\"}}\n{{\"end\":true,\"znodes\":1}}\n")).unwrap();
-        let file = ExportFile::check(text.path().to_str().unwrap()).unwrap();
+        let file = ValidatedExportFile::check(text.path().to_str().unwrap()).unwrap();
         let mut reader = file.open().unwrap();
         assert!(reader.next_znode().unwrap().is_some() && reader.next_znode().unwrap().is_none());
         std::fs::write(text.path(), head).unwrap();
@@ -178,7 +180,8 @@ mod tests {
 
     #[test]
     fn validation_detects_acls_and_counts_ephemerals() {
-        let text = "{\"export\":1,\"root\":\"/\"}\n{\"path\":\"/\",\"acl\":[\"world:anyone:r\"]}\n{\"path\":\"/e\",\"kind\":\"ephemeral\"}\n{\"end\":true,\"znodes\":2}\n";
+        let text = "{\"export\":1,\"root\":\"/\"}\n{\"path\":\"/\",\"acl\":[\"world:anyone:r\"]}\n\
+                    {\"path\":\"/e\",\"kind\":\"ephemeral\"}\n{\"end\":true,\"znodes\":2}\n";
         let file = check(text).unwrap();
         assert!(file.has_acls);
         assert_eq!(file.ephemerals, 1);

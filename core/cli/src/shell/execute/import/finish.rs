@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use menagerie_core::client::{Call, CreateOptions, Error, Version};
 use menagerie_core::wire::{Acl, Stat};
 
-use super::super::super::failure::ShellError;
 use super::super::super::record::{ZnodeRecord, counter};
 use super::super::diff::is_same_acl;
-use super::{CommandError, ImportJob, scratch_child};
+use super::{ExecuteError, ImportJob, scratch_child};
+use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
 const MAX_INFLIGHT: usize = 64;
@@ -24,7 +24,7 @@ struct PendingAclRead {
 }
 
 impl ImportJob<'_> {
-    pub(super) async fn finish_all(&mut self) -> Result<(), CommandError> {
+    pub(super) async fn finish_all(&mut self) -> Result<(), ExecuteError> {
         let mut reader = self.file.open()?;
         let mut inflight: VecDeque<PendingAclRead> = VecDeque::new();
         while let Some((record, path)) = self.next_record(&mut reader)? {
@@ -40,7 +40,7 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), CommandError> {
+    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), ExecuteError> {
         let Some(PendingAclRead { record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
@@ -75,7 +75,8 @@ impl ImportJob<'_> {
         let mut remaining = target.saturating_sub(counter(stat.cversion, stat.num_children));
         if remaining > MAX_COUNTER_ADVANCE {
             note!(
-                "warning: not restoring the sequence counter of {path}: it is {remaining} behind, which exceeds the limit"
+                "warning: not restoring the sequence counter of {path}: it is {remaining} behind, which exceeds the \
+                 limit"
             );
             return Ok(());
         }

@@ -2,7 +2,7 @@
 //!
 //! The file is streamed three times: to validate it, to create the znodes, and to set their ACLs. A znode's final ACL
 //! may forbid creating children, so until the last pass a znode with a non-default ACL is accessible only from this
-//! session's IP address.
+//! session's IP address. If the server does not report that address, the final ACL is set at creation.
 
 mod create;
 mod file;
@@ -12,12 +12,12 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{Acl, Perms, path};
 use serde_json::json;
 
-use super::super::command::Import;
+use super::super::command::ImportArgs;
 use super::super::progress::amount;
 use super::super::record::{ZnodeKind, ZnodeRecord};
-use super::{CommandError, CommandRunner, create_if_missing};
-use crate::shell::output::{Output, OutputFormat};
-use file::{ExportFile, ExportReader};
+use super::{CommandRunner, ExecuteError, create_if_missing};
+use crate::shell::output::{OutputFormat, OutputWriter};
+use file::{ExportReader, ValidatedExportFile};
 
 /// Maximum number of failures, and of conflicts, that are printed individually.
 const MAX_REPORTED: u64 = 20;
@@ -25,8 +25,8 @@ const MAX_REPORTED: u64 = 20;
 /// State of one running import.
 struct ImportJob<'a> {
     client: &'a Client,
-    options: &'a Import,
-    file: ExportFile,
+    options: &'a ImportArgs,
+    file: ValidatedExportFile,
     /// Temporary ACL for znodes that have a non-default ACL. If `None`, they are created with their final ACL.
     interim_acl: Option<Vec<Acl>>,
     totals: ImportTotals,
@@ -45,8 +45,8 @@ struct ImportTotals {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn import(&self, import: &Import, out: Output<'_>) -> Result<(), CommandError> {
-        let file = ExportFile::check(&import.file)?;
+    pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+        let file = ValidatedExportFile::check(&import.file)?;
         let mut job = ImportJob {
             client: self.client,
             options: import,
@@ -56,7 +56,7 @@ impl CommandRunner<'_> {
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
-            Err(CommandError::Client(error)) => {
+            Err(ExecuteError::Client(error)) => {
                 self.print_imported(&job, out)?;
                 note!("import interrupted; run it again to resume");
                 return Err(error.into());
@@ -65,11 +65,11 @@ impl CommandRunner<'_> {
         }
         match job.totals.conflicts + job.totals.failed {
             0 => Ok(()),
-            mismatched => Err(CommandError::Refused(format!("{mismatched} znode(s) do not match the export"))),
+            mismatched => Err(ExecuteError::Refused(format!("{mismatched} znode(s) do not match the export"))),
         }
     }
 
-    fn print_imported(&self, job: &ImportJob<'_>, out: Output<'_>) -> Result<(), CommandError> {
+    fn print_imported(&self, job: &ImportJob<'_>, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
         let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
         if self.format.json {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
@@ -95,7 +95,7 @@ impl CommandRunner<'_> {
 }
 
 impl ImportJob<'_> {
-    async fn run(&mut self) -> Result<(), CommandError> {
+    async fn run(&mut self) -> Result<(), ExecuteError> {
         if !self.options.parents {
             self.check_parent_exists().await?;
         }
@@ -111,18 +111,18 @@ impl ImportJob<'_> {
         self.finish_all().await
     }
 
-    async fn check_parent_exists(&self) -> Result<(), CommandError> {
+    async fn check_parent_exists(&self) -> Result<(), ExecuteError> {
         let root = self.target(&self.file.root);
         let parent = path::parent(&root);
         match self.client.exists(parent).await? {
             Some(_) => Ok(()),
-            None => Err(CommandError::Refused(format!(
+            None => Err(ExecuteError::Refused(format!(
                 "{parent} does not exist; use -p to create the missing parents of {root}"
             ))),
         }
     }
 
-    async fn create_parents(&self) -> Result<(), CommandError> {
+    async fn create_parents(&self) -> Result<(), ExecuteError> {
         let root = self.target(&self.file.root);
         let ends: Vec<_> = root.match_indices('/').map(|(at, _)| at).skip(1).collect();
         for end in ends {
@@ -132,7 +132,7 @@ impl ImportJob<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, CommandError> {
+    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, ExecuteError> {
         while let Some(record) = reader.next_znode()? {
             if record.kind != ZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);
@@ -155,7 +155,7 @@ impl ImportJob<'_> {
 
     /// Records that one znode could not be imported. Connection and session errors are returned, which aborts the
     /// import.
-    fn record_failure(&mut self, error: Error) -> Result<(), CommandError> {
+    fn record_failure(&mut self, error: Error) -> Result<(), ExecuteError> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
@@ -175,9 +175,9 @@ impl ImportJob<'_> {
     }
 }
 
-/// Returns an ACL that grants access only to this session's IP address, the closest available match for the session
-/// itself.
-async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, CommandError> {
+/// Returns a temporary ACL that grants access only to this session's IP address, because no ACL scheme identifies a
+/// session. Returns `None` if the server does not report the address.
+async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, ExecuteError> {
     match client.who_am_i().await {
         Ok(identities) => {
             let address = identities.into_iter().find(|identity| identity.auth_scheme == "ip");

@@ -22,13 +22,13 @@ pub(super) struct ClientLocations {
 }
 
 impl ClientLocations {
-    pub(super) fn of(visit: &ConsoleRequest) -> Self {
-        let context = &visit.context;
+    pub(super) fn of(request: &ConsoleRequest) -> Self {
+        let context = &request.context;
         let connections = context.registry.by_id().into_iter();
         let local =
             connections.map(|(conn, handle)| (handle.session.load(Ordering::Relaxed), (conn, handle))).collect();
         let mut remote = BTreeMap::new();
-        for (member, answer) in visit.console.members.query(context, "cons", MAX_AGE_MS).iter() {
+        for (member, answer) in request.console.members.query(context, "cons", MAX_AGE_MS).iter() {
             let found = addresses(answer.as_deref().unwrap_or_default());
             remote.extend(found.into_iter().map(|(session, address)| (session, (*member, address))));
         }

@@ -36,13 +36,19 @@ pub(super) fn shorten(text: &str, max_chars: usize) -> String {
 }
 
 /// Renders the time elapsed since `at_ms` (Unix time). System znodes have the timestamp 0, shown as a dash.
-pub(super) fn ago(visit: &ConsoleRequest, at_ms: i64) -> Markup {
-    html! { @if at_ms == 0 { "–" } @else { span.time title=(format_date(at_ms)) { (duration(visit.now_ms.saturating_sub(at_ms))) " ago" } } }
+pub(super) fn ago(request: &ConsoleRequest, at_ms: i64) -> Markup {
+    html! {
+        @if at_ms == 0 { "–" } @else {
+            span.time title=(format_date(at_ms)) { (duration(request.now_ms.saturating_sub(at_ms))) " ago" }
+        }
+    }
 }
 
 /// Renders a link to `page` for the znode at `path`.
 pub(super) fn path_link(page: &str, path: &str, label: &str) -> Markup {
-    html! { a.path href=[(path.len() <= MAX_PATH_BYTES).then(|| link(page, &[("path", path)]))] { (shorten(label, 200)) } }
+    html! {
+        a.path href=[(path.len() <= MAX_PATH_BYTES).then(|| link(page, &[("path", path)]))] { (shorten(label, 200)) }
+    }
 }
 
 pub(super) fn session_link(session: i64) -> Markup {
@@ -60,7 +66,9 @@ pub(super) fn breadcrumbs(path: &str) -> Markup {
             a href="/console/tree" data-key=[up(0)] { "root" }
             @for (depth, end) in ends.iter().enumerate() {
                 span { "/" }
-                a href=(link("tree", &[("path", &path[..*end])])) data-key=[up(depth + 1)] { (path::name(&path[..*end])) }
+                a href=(link("tree", &[("path", &path[..*end])])) data-key=[up(depth + 1)] {
+                    (path::name(&path[..*end]))
+                }
             }
         }
     }
@@ -95,16 +103,20 @@ pub(super) fn badge(tone: &str, label: &str) -> Markup {
 }
 
 /// Renders one of a group of links that select the value of the parameter `name`.
-pub(super) fn choice(visit: &ConsoleRequest, name: &str, value: &str, chosen: &str, label: &str) -> Markup {
-    html! { a href=(visit.link(&[(name, value), ("skip", "")])) aria-current=[(value == chosen).then_some("true")] { (label) } }
+pub(super) fn choice(request: &ConsoleRequest, name: &str, value: &str, chosen: &str, label: &str) -> Markup {
+    html! {
+        a href=(request.link(&[(name, value), ("skip", "")])) aria-current=[(value == chosen).then_some("true")]
+            { (label) }
+    }
 }
 
 /// Renders a search field that filters a list. The parameters named in `kept` are preserved.
-pub(super) fn filter(visit: &ConsoleRequest, name: &str, label: &str, kept: &[&str]) -> Markup {
+pub(super) fn filter(request: &ConsoleRequest, name: &str, label: &str, kept: &[&str]) -> Markup {
     html! {
         form role="search" {
-            @for name in kept { (hidden(name, visit.params.text(name))) }
-            input type="search" name=(name) value=(visit.params.text(name)) data-key="/" aria-label=(label) placeholder=(label) autocapitalize="off";
+            @for name in kept { (hidden(name, request.params.text(name))) }
+            input type="search" name=(name) value=(request.params.text(name)) data-key="/" aria-label=(label)
+                placeholder=(label) autocapitalize="off";
         }
     }
 }
@@ -114,29 +126,29 @@ pub(super) fn hidden(name: &str, value: &str) -> Markup {
 }
 
 /// Returns the CSRF token of the current login, or an empty string.
-pub(super) fn csrf_token(visit: &ConsoleRequest) -> &str {
-    visit.login.as_ref().map_or("", |login| &login.token)
+pub(super) fn csrf_token(request: &ConsoleRequest) -> &str {
+    request.login.as_ref().map_or("", |login| &login.token)
 }
 
 /// Returns the requested page of `all`, and the pagination links.
-pub(super) fn paged<'a, T>(visit: &ConsoleRequest, all: &'a [T]) -> (&'a [T], Markup) {
+pub(super) fn paged<'a, T>(request: &ConsoleRequest, all: &'a [T]) -> (&'a [T], Markup) {
     let last = all.len().saturating_sub(1) / PAGE_SIZE * PAGE_SIZE;
-    let skip = visit.params.text("skip").parse().unwrap_or(0).min(last);
+    let skip = request.params.text("skip").parse().unwrap_or(0).min(last);
     let shown = &all[skip..all.len().min(skip + PAGE_SIZE)];
     let links = [0, skip.saturating_sub(PAGE_SIZE), skip + PAGE_SIZE, last]
-        .map(|skip| visit.link(&[("skip", &skip.to_string())]));
+        .map(|skip| request.link(&[("skip", &skip.to_string())]));
     (shown, pager(skip, shown.len(), all.len(), &links))
 }
 
 /// Renders pagination controls. `links` are the URLs of the first, previous, next and last page.
 pub(super) fn pager(skipped: usize, shown: usize, all: usize, links: &[String; 4]) -> Markup {
-    let (back, on) = (skipped > 0, skipped + shown < all);
+    let (has_previous, has_next) = (skipped > 0, skipped + shown < all);
     html! {
-        @if back || on {
+        @if has_previous || has_next {
             nav.pager aria-label="Pages" {
                 span { @if shown > 0 { (number(skipped + 1)) "–" (number(skipped + shown)) " of " } (number(all)) }
-                @for ((label, leads), to) in [("First", back), ("Previous", back), ("Next", on), ("Last", on)].into_iter().zip(links) {
-                    a.button href=[leads.then_some(to)] { (label) }
+                @for ((label, is_enabled), to) in [("First", has_previous), ("Previous", has_previous), ("Next", has_next), ("Last", has_next)].into_iter().zip(links) {
+                    a.button href=[is_enabled.then_some(to)] { (label) }
                 }
             }
         }

@@ -19,13 +19,13 @@ const MAX_SHOWN_BYTES: usize = 128 << 10;
 /// Maximum indentation depth for JSON.
 const MAX_INDENT_DEPTH: usize = 16;
 
-pub(super) fn card(visit: &ConsoleRequest, path: &str, stored: &[u8]) -> Markup {
+pub(super) fn card(request: &ConsoleRequest, path: &str, stored: &[u8]) -> Markup {
     let unpacked = gunzip(stored);
     let whole = unpacked.as_deref().unwrap_or(stored);
     let data = &whole[..whole.len().min(MAX_SHOWN_BYTES)];
     let is_json = matches!(data.trim_ascii_start().first(), Some(b'{' | b'['))
         && serde_json::from_slice::<IgnoredAny>(data).is_ok();
-    let view = match visit.params.text("view") {
+    let view = match request.params.text("view") {
         view @ ("text" | "hex" | "base64") => view,
         _ if is_json => "json",
         _ if is_text(data) => "text",
@@ -40,16 +40,21 @@ pub(super) fn card(visit: &ConsoleRequest, path: &str, stored: &[u8]) -> Markup 
     html! {
         section.card id="data" {
             header {
-                h2 { "Data " small { (size(stored.len() as u64)) } @if unpacked.is_some() { " " (badge("info", "gzip, unpacked")) } }
+                h2 {
+                    "Data " small { (size(stored.len() as u64)) }
+                    @if unpacked.is_some() { " " (badge("info", "gzip, unpacked")) }
+                }
                 nav.choices aria-label="Format" {
                     @for (value, label) in [("text", "Text"), ("json", "JSON"), ("hex", "Hex"), ("base64", "Base64")] {
-                        @if value != "json" || is_json { (choice(visit, "view", value, view, label)) }
+                        @if value != "json" || is_json { (choice(request, "view", value, view, label)) }
                     }
                     a href=(link("download", &[("path", path)])) download=(path::name(path)) { "Download" }
                 }
             }
             pre class=(view) tabindex="0" { code { (shown) } }
-            @if whole.len() > MAX_SHOWN_BYTES { p.note { "Showing the first " (size(MAX_SHOWN_BYTES as u64)) ". Download the data to see all of it." } }
+            @if whole.len() > MAX_SHOWN_BYTES {
+                p.note { "Showing the first " (size(MAX_SHOWN_BYTES as u64)) ". Download the data to see all of it." }
+            }
         }
     }
 }
@@ -63,7 +68,7 @@ pub(super) fn preview(data: &[u8]) -> Markup {
     }
 }
 
-/// Returns true if `data` is printable UTF-8. The last character may be truncated.
+/// Returns true if `data` is printable UTF-8. An incomplete last character is accepted, because `data` may be a prefix.
 fn is_text(data: &[u8]) -> bool {
     std::str::from_utf8(data).err().is_none_or(|error| error.error_len().is_none())
         && data.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace())

@@ -7,14 +7,14 @@ use maud::{Markup, Render, html};
 use super::components::{ago, badge, fact, number, shorten, size, table};
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::{Role, ServerId};
+use crate::server::{ServerId, ZabRole};
 use crate::wire::Zxid;
 
 /// Maximum age of the other members' cached `srvr` output.
 const MAX_AGE_MS: u64 = 250;
 
-pub(super) fn page(visit: &ConsoleRequest) -> Markup {
-    let context = &visit.context;
+pub(super) fn page(request: &ConsoleRequest) -> Markup {
+    let context = &request.context;
     let (znodes, bytes, ephemerals, zxid) = {
         let tree = context.shared.tree();
         (tree.len(), tree.approximate_data_size(), tree.ephemeral_count(), tree.last_zxid())
@@ -22,7 +22,9 @@ pub(super) fn page(visit: &ConsoleRequest) -> Markup {
     let (latency, is_member) = (context.metrics.latency.read(), context.config.is_distributed());
     html! {
         div.title {
-            h1 { @if let Some(id) = context.config.server_id.filter(|_| is_member) { "Member " (id) } @else { "Server" } }
+            h1 {
+                @if let Some(id) = context.config.server_id.filter(|_| is_member) { "Member " (id) } @else { "Server" }
+            }
             (role(context.mode()))
         }
         dl.tiles {
@@ -31,9 +33,9 @@ pub(super) fn page(visit: &ConsoleRequest) -> Markup {
             (fact("Sessions", number(context.shared.session_count())))
             (fact("Ephemerals", number(ephemerals)))
         }
-        @if is_member { (members(visit)) }
+        @if is_member { (members(request)) }
         div.thirds {
-            @if is_member { (election(visit)) }
+            @if is_member { (election(request)) }
             section.card {
                 header { h2 { "Requests " small { "at this member" } } }
                 dl.facts {
@@ -64,12 +66,12 @@ fn role(mode: Option<&str>) -> Markup {
     }
 }
 
-fn members(visit: &ConsoleRequest) -> Markup {
-    let context = &visit.context;
-    let (ensemble, answers) = (context.members(), visit.console.members.query(context, "srvr", MAX_AGE_MS));
-    let srvr_of = |id: &ServerId| answers.get(id).and_then(|answer| answer.as_deref().ok()).unwrap_or_default();
+fn members(request: &ConsoleRequest) -> Markup {
+    let context = &request.context;
+    let (ensemble, responses) = (context.members(), request.console.members.query(context, "srvr", MAX_AGE_MS));
+    let srvr_of = |id: &ServerId| responses.get(id).and_then(|answer| answer.as_deref().ok()).unwrap_or_default();
     let leader_zxid =
-        answers.keys().map(srvr_of).filter(|srvr| srvr_field(srvr, "Mode") == Some("leader")).filter_map(zxid).max();
+        responses.keys().map(srvr_of).filter(|srvr| srvr_field(srvr, "Mode") == Some("leader")).filter_map(zxid).max();
     let rows = ensemble.members.iter().map(|(id, member)| {
         let (srvr, is_this) = (srvr_of(id), Some(*id) == context.config.server_id);
         // The other members' counts include the connection used for this query.
@@ -77,7 +79,7 @@ fn members(visit: &ConsoleRequest) -> Markup {
         let version = srvr_field(srvr, "Zookeeper version").and_then(|version| version.split(',').next());
         [
             html! { strong { "server." (id) } @if is_this { " " small { "this one" } } },
-            match answers.get(id) {
+            match responses.get(id) {
                 Some(Ok(_)) => role(srvr_field(srvr, "Mode")),
                 Some(Err(error)) => html! { (badge("bad", "no answer")) " " small { (error.kind()) } },
                 None => html! { small { "no plaintext client port known" } },
@@ -91,22 +93,27 @@ fn members(visit: &ConsoleRequest) -> Markup {
     });
     html! {
         section.card id="members" {
-            header { h2 { "Members " small { (ensemble.participant_count()) " voting, " (ensemble.observer_count()) " observing" } } }
+            header {
+                h2 {
+                    "Members "
+                    small { (ensemble.participant_count()) " voting, " (ensemble.observer_count()) " observing" }
+                }
+            }
             (table("Members", ["Member", "Role", "Address", "Last zxid", "Lag", "Connections", "Version"], rows, "No members."))
             p.note { "Lag is the number of transactions that the leader has applied and the member has not." }
         }
     }
 }
 
-fn election(visit: &ConsoleRequest) -> Markup {
-    let context = &visit.context;
+fn election(request: &ConsoleRequest) -> Markup {
+    let context = &request.context;
     let leader_and_epoch = match *context.roles.borrow() {
-        Role::Looking => None,
-        Role::Leading { epoch } => context.config.server_id.map(|id| (id, epoch)),
-        Role::Following { leader, epoch } | Role::Observing { leader, epoch } => Some((leader, epoch)),
+        ZabRole::Looking => None,
+        ZabRole::Leading { epoch } => context.config.server_id.map(|id| (id, epoch)),
+        ZabRole::Following { leader, epoch } | ZabRole::Observing { leader, epoch } => Some((leader, epoch)),
     };
     let in_role_ms = context.clock.monotonic_ms().saturating_sub(context.metrics.role_since_ms.load(Ordering::Relaxed));
-    let since = ago(visit, visit.now_ms - in_role_ms as i64);
+    let since = ago(request, request.now_ms - in_role_ms as i64);
     html! {
         section.card id="election" {
             header { h2 { "Last election " small { "as this member saw it" } } }

@@ -16,27 +16,27 @@ const SECTIONS: [(&str, &[&str]); 5] = [
     ("Usage", &["usage"]),
 ];
 
-pub(super) fn frame(visit: &ConsoleRequest, main: &Markup) -> Markup {
+pub(super) fn frame(request: &ConsoleRequest, main: &Markup) -> Markup {
     // Forms belong to no section and are not auto-refreshed, because they carry the version that the user saw.
-    let section = SECTIONS.iter().find(|(_, pages)| pages.contains(&&*visit.page)).map(|(name, _)| *name);
+    let section = SECTIONS.iter().find(|(_, pages)| pages.contains(&&*request.page)).map(|(name, _)| *name);
     html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { @for part in visit.params.get("path").into_iter().chain(section) { (part) " · " } "Menagerie" }
+                title { @for part in request.params.get("path").into_iter().chain(section) { (part) " · " } "Menagerie" }
                 link rel="icon" href="/console/icon.svg";
                 link rel="stylesheet" href="/console/console.css";
                 script type="module" src="/console/console.js" {}
             }
             body {
                 a.skip href="#main" { "Skip to content" }
-                (header(visit, section))
+                (header(request, section))
                 p id="offline" role="status" {}
                 main id="main" {
                     div {
-                        @if matches!(visit.context.mode(), None | Some("read-only")) {
+                        @if matches!(request.context.mode(), None | Some("read-only")) {
                             p.notice.warn { "This member has no leader. The data shown may be stale." }
                         }
                     }
@@ -45,7 +45,7 @@ pub(super) fn frame(visit: &ConsoleRequest, main: &Markup) -> Markup {
                 footer {
                     span {
                         "Menagerie " (env!("CARGO_PKG_VERSION"))
-                        @if !visit.context.config.admin.console.writable { " · read-only console" }
+                        @if !request.context.config.admin.console.writable { " · read-only console" }
                     }
                     span.wide {
                         kbd { "1" } "–" kbd { "5" } " sections · " kbd { "g" } " go to path · " kbd { "/" } " filter · "
@@ -57,27 +57,29 @@ pub(super) fn frame(visit: &ConsoleRequest, main: &Markup) -> Markup {
     }
 }
 
-fn header(visit: &ConsoleRequest, section: Option<&str>) -> Markup {
+fn header(request: &ConsoleRequest, section: Option<&str>) -> Markup {
     html! {
         header.top {
             a.brand href="/console/" { img src="/console/icon.svg" alt="" width="24" height="24"; "Menagerie" }
             nav aria-label="Sections" {
                 @for (at, (name, pages)) in SECTIONS.iter().enumerate() {
-                    a href=(link(pages[0], &[])) data-key=(at + 1) aria-current=[(section == Some(name)).then_some("page")] { (name) }
+                    a href=(link(pages[0], &[])) data-key=(at + 1)
+                        aria-current=[(section == Some(name)).then_some("page")] { (name) }
                 }
             }
             form.go action="/console/tree" {
-                input name="path" data-key="g" aria-label="Go to path" placeholder="Go to /path" autocapitalize="off" spellcheck="false";
+                input name="path" data-key="g" aria-label="Go to path" placeholder="Go to /path" autocapitalize="off"
+                    spellcheck="false";
             }
             @if section.is_some() { button id="live" data-key="p" title="Pause or resume updates" hidden { "Live" } }
-            @if visit.login.is_some() {
+            @if request.login.is_some() {
                 form.user method="post" action="/console/logout" {
-                    span { (visit.ids.first().map_or("", user_name)) }
-                    (hidden("token", csrf_token(visit)))
+                    span { (request.ids.first().map_or("", user_name)) }
+                    (hidden("token", csrf_token(request)))
                     button { "Log out" }
                 }
-            } @else if visit.page != "login" {
-                a.button href=(link("login", &[("next", &visit.current_url)])) { "Log in" }
+            } @else if request.page != "login" {
+                a.button href=(link("login", &[("next", &request.current_url)])) { "Log in" }
             }
         }
     }

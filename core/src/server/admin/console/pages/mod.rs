@@ -1,4 +1,5 @@
-//! The console's pages. Each is complete HTML and works without the script, which only refreshes it. Rendering blocks.
+//! The console's pages. Each is complete HTML and works without JavaScript, which only adds auto-refresh and keyboard
+//! shortcuts. Rendering blocks the calling thread.
 
 mod clients;
 mod components;
@@ -17,55 +18,55 @@ use maud::{Markup, html};
 
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
-use crate::server::admin::response::{Response, response, text};
+use crate::server::admin::response::{HttpResponse, response, text};
 
-/// Renders the requested page. If `refused` is set, renders the submitted form again with that error.
-pub(super) fn render(visit: &ConsoleRequest, refused: Option<&ConsoleError>) -> Response {
-    let content = match &*visit.page {
-        "login" => Ok(forms::login(visit)),
-        "download" => match download(visit) {
+/// Renders the requested page. If `form_error` is set, renders the submitted form again with that error.
+pub(super) fn render(request: &ConsoleRequest, form_error: Option<&ConsoleError>) -> HttpResponse {
+    let content = match &*request.page {
+        "login" => Ok(forms::login(request)),
+        "download" => match download(request) {
             Ok(file) => return file,
-            Err(problem) => Err(problem),
+            Err(error) => Err(error),
         },
-        _ => content(visit),
+        _ => content(request),
     };
-    let problem = refused.or(content.as_ref().err());
+    let error = form_error.or(content.as_ref().err());
     let main = html! {
-        @if let Some(problem) = problem { p.notice.bad role="alert" { (problem) } }
+        @if let Some(error) = error { p.notice.bad role="alert" { (error) } }
         @match &content {
             Ok(content) => (content),
-            Err(ConsoleError::LoginRequired | ConsoleError::Unreadable(_) | ConsoleError::NotWhitelisted(_)) => (forms::login(visit)),
-            Err(_) => (components::breadcrumbs(visit.params.path().unwrap_or("/"))),
+            Err(ConsoleError::LoginRequired | ConsoleError::Unreadable(_) | ConsoleError::NotWhitelisted(_)) => (forms::login(request)),
+            Err(_) => (components::breadcrumbs(request.params.path().unwrap_or("/"))),
         }
     };
-    let status = problem.map_or(StatusCode::OK, ConsoleError::status);
-    response(status, "text/html; charset=utf-8", layout::frame(visit, &main).into_string())
+    let status = error.map_or(StatusCode::OK, ConsoleError::status);
+    response(status, "text/html; charset=utf-8", layout::frame(request, &main).into_string())
 }
 
-pub(super) fn redirect(to: &str) -> Response {
+pub(super) fn redirect(to: &str) -> HttpResponse {
     let mut response = text(StatusCode::SEE_OTHER, "");
     response.headers_mut().insert(LOCATION, to.parse().unwrap_or(HeaderValue::from_static("/console/")));
     response
 }
 
-fn content(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    visit.check_access()?;
-    match &*visit.page {
-        "" => Ok(ensemble::page(visit)),
-        "tree" => znode::page(visit),
-        "recipes" => recipes::list(visit),
-        "recipe" => recipes::detail(visit),
-        "sessions" => visit.check_whitelisted("cons").map(|()| sessions::list(visit)),
-        "session" => sessions::detail(visit),
-        "usage" => usage::page(visit),
-        "edit" | "create" | "acl" | "delete" => forms::change(visit),
+fn content(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    request.check_access()?;
+    match &*request.page {
+        "" => Ok(ensemble::page(request)),
+        "tree" => znode::page(request),
+        "recipes" => recipes::list(request),
+        "recipe" => recipes::detail(request),
+        "sessions" => request.check_whitelisted("cons").map(|()| sessions::list(request)),
+        "session" => sessions::detail(request),
+        "usage" => usage::page(request),
+        "edit" | "create" | "acl" | "delete" => forms::change(request),
         _ => Err(ConsoleError::NotFound("such page".to_owned())),
     }
 }
 
-fn download(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
-    visit.check_access()?;
-    let data = visit.read(visit.params.path()?, |node| node.data().unwrap_or_default().to_vec())?;
+fn download(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
+    request.check_access()?;
+    let data = request.read(request.params.path()?, |node| node.data().unwrap_or_default().to_vec())?;
     let mut response = response(StatusCode::OK, "application/octet-stream", data);
     response.headers_mut().insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     Ok(response)

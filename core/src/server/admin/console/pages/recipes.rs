@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, Render, html};
 
-use super::super::children::ReadableTree;
+use super::super::children::AclFilteredTree;
 use super::clients::ClientLocations;
 use super::components::{ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
-use crate::inspect::recipes::{DetectedRecipe, Recipe, RecipeEntry, RecipeRole, RecipeScanner};
+use crate::inspect::recipes::{DetectedRecipe, RecipeEntry, RecipeKind, RecipeRole, RecipeScanner};
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
@@ -20,10 +20,10 @@ use crate::server::admin::console::scan::MAX_RESULTS;
 const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
-pub(super) fn list(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    let (top, kind, sort) = (visit.params.path()?, visit.params.text("kind"), visit.params.text("sort"));
-    let scan = visit.console.scans.recent(&visit.context);
-    let mut found: Vec<_> = scan.recipes.iter().filter(|(path, _)| visit.is_reachable(top, path)).collect();
+pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    let (top, kind, sort) = (request.params.path()?, request.params.text("kind"), request.params.text("sort"));
+    let scan = request.console.scans.recent(&request.context);
+    let mut found: Vec<_> = scan.recipes.iter().filter(|(path, _)| request.is_reachable(top, path)).collect();
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, (recipe, _)) in &found {
         *kinds.entry(recipe.kind()).or_default() += 1;
@@ -32,31 +32,43 @@ pub(super) fn list(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     if sort == "size" {
         found.sort_by_key(|(_, (_, znodes))| Reverse(*znodes));
     }
-    let ((shown, pager), clients) = (paged(visit, &found), ClientLocations::of(visit));
-    let rows = shown.iter().map(|(path, (recipe, znodes))| row(visit, &clients, path, *recipe, *znodes));
+    let ((shown, pager), clients) = (paged(request, &found), ClientLocations::of(request));
+    let rows = shown.iter().map(|(path, (recipe, znodes))| row(request, &clients, path, *recipe, *znodes));
     let empty = "No recipes in use among the znodes you can read. A lock appears only while it is held.";
     Ok(html! {
-        div.title { h1 { "Recipes" } div.actions { (filter(visit, "path", "Below /path", &["kind", "sort"])) } }
+        div.title { h1 { "Recipes" } div.actions { (filter(request, "path", "Below /path", &["kind", "sort"])) } }
         section.card {
             header {
                 nav.choices aria-label="Kind" {
-                    (choice(visit, "kind", "", kind, "All"))
-                    @for (name, count) in &kinds { (choice(visit, "kind", name, kind, &format!("{name} · {}", number(count)))) }
+                    (choice(request, "kind", "", kind, "All"))
+                    @for (name, count) in &kinds {
+                        (choice(request, "kind", name, kind, &format!("{name} · {}", number(count))))
+                    }
                 }
-                nav.choices aria-label="Order" { (choice(visit, "sort", "", sort, "By path")) (choice(visit, "sort", "size", sort, "Busiest")) }
+                nav.choices aria-label="Order" {
+                    (choice(request, "sort", "", sort, "By path")) (choice(request, "sort", "size", sort, "Busiest"))
+                }
             }
             (table("Recipes", ["Path", "Kind", "Holder", "From", "Requested", "State"], rows, empty))
             (pager)
             p.note {
-                "Holders and waiters are live. The tree was searched for recipes " (ago(visit, scan.at_ms)) "."
-                @if scan.recipes.len() == MAX_RESULTS { " The search stopped at " (number(MAX_RESULTS)) "; browse the tree to find the rest." }
+                "Holders and waiters are live. The tree was searched for recipes " (ago(request, scan.at_ms)) "."
+                @if scan.recipes.len() == MAX_RESULTS {
+                    " The search stopped at " (number(MAX_RESULTS)) "; browse the tree to find the rest."
+                }
             }
         }
     })
 }
 
-fn row(visit: &ConsoleRequest, clients: &ClientLocations, path: &str, recipe: Recipe, znodes: u64) -> [Markup; 6] {
-    let found = inspect_recipe(visit, path, ROW_LIMITS);
+fn row(
+    request: &ConsoleRequest,
+    clients: &ClientLocations,
+    path: &str,
+    recipe: RecipeKind,
+    znodes: u64,
+) -> [Markup; 6] {
+    let found = inspect_recipe(request, path, ROW_LIMITS);
     let detected = found.as_ref().ok().and_then(Option::as_ref);
     let holder = detected.and_then(holder);
     let state = match &found {
@@ -70,61 +82,68 @@ fn row(visit: &ConsoleRequest, clients: &ClientLocations, path: &str, recipe: Re
         detected.map_or(recipe, |detected| detected.recipe).kind().render(),
         holder.map(entry_label).unwrap_or_default(),
         holder.and_then(owner).map(|session| clients.origin(session)).unwrap_or_default(),
-        holder.map(|entry| ago(visit, entry.stat.ctime)).unwrap_or_default(),
+        holder.map(|entry| ago(request, entry.stat.ctime)).unwrap_or_default(),
         state,
     ]
 }
 
-pub(super) fn detail(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    let path = visit.params.path()?;
-    let detected = inspect_recipe(visit, path, PAGE_LIMITS)?
+pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    let path = request.params.path()?;
+    let detected = inspect_recipe(request, path, PAGE_LIMITS)?
         .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
-    let clients = ClientLocations::of(visit);
+    let clients = ClientLocations::of(request);
     let mut waiting = 1_usize..;
     let entries: Vec<_> = detected
         .entries
         .iter()
         .map(|entry| (entry, if entry.role == RecipeRole::Waits { waiting.next() } else { None }))
         .collect();
-    let (shown, pager) = paged(visit, &entries);
+    let (shown, pager) = paged(request, &entries);
     let rows = shown.iter().map(|(entry, position)| {
         [
-            html! { span.time { (badge(style(entry.role).0, entry.role.name())) @if let Some(position) = position { " #" (position) } } },
+            html! {
+                span.time {
+                    (badge(style(entry.role).0, entry.role.name()))
+                    @if let Some(position) = position { " #" (position) }
+                }
+            },
             preview(&entry.data),
             owner(entry).map(session_link).unwrap_or_default(),
             owner(entry).map(|session| clients.origin(session)).unwrap_or_default(),
-            ago(visit, entry.stat.ctime),
+            ago(request, entry.stat.ctime),
             path_link("tree", &entry.path, &short_name(&detected.path, &entry.path)),
         ]
     });
     Ok(html! {
         div.title { (breadcrumbs(&detected.path)) (badge("info", &detected.recipe.name())) }
         dl.tiles {
-            @if let Recipe::Counter(value) = detected.recipe { (fact("Value", number(value))) }
+            @if let RecipeKind::Counter(value) = detected.recipe { (fact("Value", number(value))) }
             @if let Some(holder) = holder(&detected) {
                 (fact(if holder.role == RecipeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
-                (fact("Requested", ago(visit, holder.stat.ctime)))
+                (fact("Requested", ago(request, holder.stat.ctime)))
                 (fact("Fencing token", holder.stat.czxid.0))
             }
             @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeRole::Waits).map(|entry| entry.stat.ctime).min() {
-                (fact("Longest wait", duration(visit.now_ms.saturating_sub(oldest))))
+                (fact("Longest wait", duration(request.now_ms.saturating_sub(oldest))))
             }
         }
         section.card {
             header { h2 { "Entries" } div { (counts(&detected)) } }
             (table("Entries", ["State", "Data", "Session", "From", "Created", "Znode"], rows, "No entries."))
             (pager)
-            @if detected.more > 0 { p.note { (number(detected.more)) " more not shown. Browse the tree to see all entries." } }
+            @if detected.more > 0 {
+                p.note { (number(detected.more)) " more not shown. Browse the tree to see all entries." }
+            }
         }
     })
 }
 
 fn inspect_recipe(
-    visit: &ConsoleRequest,
+    request: &ConsoleRequest,
     path: &str,
     (max_entries, budget): (usize, usize),
 ) -> Result<Option<DetectedRecipe>, ConsoleError> {
-    let znodes = ReadableTree { visit, budget: Cell::new(budget) };
+    let znodes = AclFilteredTree { request, budget: Cell::new(budget) };
     tokio::runtime::Handle::current().block_on(RecipeScanner { znodes: &znodes, max_entries }.scan(path))
 }
 
@@ -142,11 +161,12 @@ fn entry_label(entry: &RecipeEntry) -> Markup {
 }
 
 fn counts(detected: &DetectedRecipe) -> Markup {
-    // Unread entries are counted like the last one read: only waiters follow a waiter, and members are never mixed with
-    // other states. The exception is master-worker tasks, whose state is known only once they are read.
+    // Entries beyond the scan limit are counted under the role of the last scanned entry if that is a waiter or a group
+    // member, because all later entries then have the same role. Master-worker tasks are the exception: their state is
+    // known only once they are read.
     let last = detected.entries.last().map(|entry| entry.role);
     let rest = last.filter(|role| {
-        matches!(role, RecipeRole::Waits | RecipeRole::Member) && detected.recipe != Recipe::MasterWorker
+        matches!(role, RecipeRole::Waits | RecipeRole::Member) && detected.recipe != RecipeKind::MasterWorker
     });
     html! {
         @for role in [RecipeRole::Leads, RecipeRole::Holds, RecipeRole::Member, RecipeRole::Taken, RecipeRole::Waits, RecipeRole::Done] {

@@ -22,102 +22,110 @@ const KINDS: [(WatcherKind, &str); 4] = [
     (WatcherKind::PersistentRecursive, "recursive"),
 ];
 
-pub(super) fn list(visit: &ConsoleRequest) -> Markup {
+pub(super) fn list(request: &ConsoleRequest) -> Markup {
     let (shared, clients, wanted) =
-        (&visit.context.shared, ClientLocations::of(visit), visit.params.text("filter").trim());
+        (&request.context.shared, ClientLocations::of(request), request.params.text("filter").trim());
     let mut sessions = Vec::from_iter(shared.sessions());
     let all = sessions.len();
     if !wanted.is_empty() {
         sessions.retain(|(id, _)| format!("{id:#x} {}", clients.address(*id).unwrap_or_default()).contains(wanted));
     }
-    let (shown, pager) = paged(visit, &sessions);
+    let (shown, pager) = paged(request, &sessions);
     let rows = shown.iter().map(|&(session, timeout_ms)| {
-        let here = clients.local.get(&session);
+        let local = clients.local.get(&session);
         let ephemerals = shared.tree().ephemeral_count_of(session);
         [
             session_link(session),
             clients.origin(session),
             number(ephemerals).render(),
-            here.map(|(conn, _)| number(shared.watches().path_count_of(*conn)).render()).unwrap_or_default(),
-            here.map(|(_, handle)| number(handle.stats().received).render()).unwrap_or_default(),
-            here.map(|(_, handle)| last_seen(visit, handle)).unwrap_or_default(),
+            local.map(|(conn, _)| number(shared.watches().path_count_of(*conn)).render()).unwrap_or_default(),
+            local.map(|(_, handle)| number(handle.stats().received).render()).unwrap_or_default(),
+            local.map(|(_, handle)| last_seen(request, handle)).unwrap_or_default(),
             seconds(timeout_ms).render(),
         ]
     });
     html! {
-        div.title { h1 { "Sessions " small { (number(all)) } } div.actions { (filter(visit, "filter", "Filter by id or address", &[])) } }
+        div.title {
+            h1 { "Sessions " small { (number(all)) } }
+            div.actions { (filter(request, "filter", "Filter by id or address", &[])) }
+        }
         section.card {
             (table("Sessions", ["Session", "From", "Ephemerals", "Watches", "Requests", "Last seen", "Timeout"], rows, "No sessions."))
             (pager)
-            @if visit.context.config.is_distributed() { p.note { "Only the member that a client is connected to knows its watches and requests." } }
+            @if request.context.config.is_distributed() {
+                p.note { "Only the member that a client is connected to knows its watches and requests." }
+            }
         }
     }
 }
 
-pub(super) fn detail(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    let id = visit.params.text("id");
+pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    let id = request.params.text("id");
     let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
     let session = u64::from_str_radix(id.trim_start_matches("0x"), 16).map_err(|_| missing())? as i64;
-    let timeout_ms = *visit.context.shared.sessions().get(&session).ok_or_else(missing)?;
-    let (all, paths) = ephemeral_paths(visit, session);
-    // Read access to one of its ephemeral znodes already reveals the session id, through the `Stat`.
+    let timeout_ms = *request.context.shared.sessions().get(&session).ok_or_else(missing)?;
+    let (all, paths) = ephemeral_paths(request, session);
+    // The whitelist applies only if the user can read none of the session's ephemeral znodes, because the `Stat` of
+    // such a znode already reveals the session id.
     if paths.is_empty() {
-        visit.check_whitelisted("cons")?;
+        request.check_whitelisted("cons")?;
     }
-    let clients = ClientLocations::of(visit);
-    let here = clients.local.get(&session);
+    let clients = ClientLocations::of(request);
+    let local = clients.local.get(&session);
     Ok(html! {
         div.title { h1 { "Session " (format!("{session:#x}")) } }
         div.split {
             div {
-                (ephemerals(visit, all, &paths))
-                @if let Some((conn, _)) = here { (watches(visit, *conn)) }
+                (ephemerals(request, all, &paths))
+                @if let Some((conn, _)) = local { (watches(request, *conn)) }
             }
             aside.first { section.card {
                 header { h2 { "Client" } }
                 dl.facts {
                     (fact("From", clients.origin(session)))
                     (fact("Timeout", seconds(timeout_ms)))
-                    @if let Some((_, handle)) = here { (connection(visit, handle)) }
+                    @if let Some((_, handle)) = local { (connection(request, handle)) }
                 }
-                @if here.is_none() { p.note { "Only the member that a client is connected to knows its watches." } }
+                @if local.is_none() { p.note { "Only the member that a client is connected to knows its watches." } }
             } }
         }
     })
 }
 
-fn connection(visit: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
+fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
     let stats = handle.stats().clone();
     html! {
-        (fact("Connected", ago(visit, handle.established_ms)))
-        (fact("Last seen", last_seen(visit, handle)))
+        (fact("Connected", ago(request, handle.established_ms)))
+        (fact("Last seen", last_seen(request, handle)))
         (fact("Requests", number(stats.received)))
         (fact("Last operation", stats.last_op))
         (fact("Mean latency", format!("{} ms", stats.average_latency_ms())))
         (fact("Highest latency", format!("{} ms", stats.max_latency_ms)))
-        @if visit.is_super() {
-            @for id in handle.ids().iter().filter(|id| id.scheme != "ip") { (fact("Identity", format!("{}:{}", id.scheme, user_name(id)))) }
+        @if request.is_super() {
+            @for id in handle.ids().iter().filter(|id| id.scheme != "ip") {
+                (fact("Identity", format!("{}:{}", id.scheme, user_name(id))))
+            }
         }
     }
 }
 
 /// Returns the number of ephemeral znodes that a session owns, and the paths to list.
-fn ephemeral_paths(visit: &ConsoleRequest, session: i64) -> (usize, Vec<String>) {
+fn ephemeral_paths(request: &ConsoleRequest, session: i64) -> (usize, Vec<String>) {
     let (all, mut paths) = {
-        let tree = visit.context.shared.tree();
+        let tree = request.context.shared.tree();
         let paths = tree.ephemerals(session).take(MAX_LISTED).take_while(|path| path.len() <= MAX_PATH_BYTES);
         (tree.ephemeral_count_of(session), paths.collect::<Vec<_>>())
     };
-    paths.retain(|path| visit.is_reachable("/", path));
+    paths.retain(|path| request.is_reachable("/", path));
     paths.sort_unstable();
     (all, paths)
 }
 
-fn ephemerals(visit: &ConsoleRequest, all: usize, paths: &[String]) -> Markup {
+fn ephemerals(request: &ConsoleRequest, all: usize, paths: &[String]) -> Markup {
     let rows = paths.iter().filter_map(|path| {
         let (data, ctime) =
-            visit.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
-        Some([path_link("tree", path, path), data, ago(visit, ctime)])
+            request.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
+        Some([path_link("tree", path, path), data, ago(request, ctime)])
     });
     card(
         "Ephemeral znodes",
@@ -127,12 +135,12 @@ fn ephemerals(visit: &ConsoleRequest, all: usize, paths: &[String]) -> Markup {
     )
 }
 
-fn watches(visit: &ConsoleRequest, conn: ConnId) -> Markup {
-    if let Err(problem) = visit.check_whitelisted("wchc") {
-        return html! { section.card { header { h2 { "Watches" } } p.empty { (problem) } } };
+fn watches(request: &ConsoleRequest, conn: ConnId) -> Markup {
+    if let Err(error) = request.check_whitelisted("wchc") {
+        return html! { section.card { header { h2 { "Watches" } } p.empty { (error) } } };
     }
     let (all, mut watched) = {
-        let table = visit.context.shared.watches();
+        let table = request.context.shared.watches();
         let kinds = |path| {
             KINDS
                 .iter()
@@ -143,7 +151,7 @@ fn watches(visit: &ConsoleRequest, conn: ConnId) -> Markup {
         let paths = table.paths_of(conn).take(MAX_LISTED).filter(|path| path.len() <= MAX_PATH_BYTES);
         (table.path_count_of(conn), paths.map(|path| (path.to_owned(), kinds(path))).collect::<Vec<_>>())
     };
-    watched.retain(|(path, _)| visit.is_reachable("/", path));
+    watched.retain(|(path, _)| request.is_reachable("/", path));
     watched.sort_unstable();
     let rows = watched.iter().map(|(path, kinds)| [path_link("tree", path, path), kinds.join(", ").render()]);
     card("Watches", all, watched.len(), &table("Watches", ["Path", "Kind"], rows, "None to show."))
@@ -154,13 +162,18 @@ fn card(title: &str, all: usize, shown: usize, table: &Markup) -> Markup {
         section.card {
             header { h2 { (title) " " small { (number(all)) } } }
             (table)
-            @if shown < all { p.note { (number(all - shown)) " not shown: the list has up to " (MAX_LISTED) " paths, and only paths that you can read." } }
+            @if shown < all {
+                p.note {
+                    (number(all - shown)) " not shown: the list has up to " (MAX_LISTED)
+                    " paths, and only paths that you can read."
+                }
+            }
         }
     }
 }
 
-fn last_seen(visit: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
-    ago(visit, visit.now_ms - visit.context.clock.monotonic_ms().saturating_sub(handle.last_activity_ms()) as i64)
+fn last_seen(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
+    ago(request, request.now_ms - request.context.clock.monotonic_ms().saturating_sub(handle.last_activity_ms()) as i64)
 }
 
 fn seconds(ms: i32) -> String {

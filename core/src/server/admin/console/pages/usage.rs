@@ -5,29 +5,29 @@ use maud::{Markup, html};
 use super::components::{ago, badge, filter, number, paged, path_link, size, table};
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
-use crate::server::admin::console::scan::Ranking;
+use crate::server::admin::console::scan::SubtreeRanking;
 use crate::wire::quota::{Quota, QuotaNode};
 
 /// Rows shown per ranking.
 const RANKING_ROWS: usize = 12;
 
-pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    let top = visit.params.path()?;
-    let scan = visit.console.scans.recent(&visit.context);
+pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    let top = request.params.path()?;
+    let scan = request.console.scans.recent(&request.context);
     let is_shown =
-        |path: &&String| visit.is_reachable(top, path) && visit.read(&QuotaNode::Limits.path(path), |_| ()).is_ok();
+        |path: &&String| request.is_reachable(top, path) && request.read(&QuotaNode::Limits.path(path), |_| ()).is_ok();
     let quotas: Vec<_> = scan.quotas.iter().filter(is_shown).collect();
-    let (shown, pager) = paged(visit, &quotas);
-    let rows = shown.iter().map(|path| quota(visit, path));
+    let (shown, pager) = paged(request, &quotas);
+    let rows = shown.iter().map(|path| quota(request, path));
     Ok(html! {
         div.title {
-            h1 { "Usage " small { "counted " (ago(visit, scan.at_ms)) } }
-            div.actions { (filter(visit, "path", "Below /path", &[])) }
+            h1 { "Usage " small { "counted " (ago(request, scan.at_ms)) } }
+            div.actions { (filter(request, "path", "Below /path", &[])) }
         }
         div.thirds {
-            (ranking(visit, top, "Most znodes below", &scan.by_znodes, number))
-            (ranking(visit, top, "Most bytes of paths and data", &scan.by_bytes, size))
-            (ranking(visit, top, "Most children", &scan.by_children, number))
+            (ranking(request, top, "Most znodes below", &scan.by_znodes, number))
+            (ranking(request, top, "Most bytes of paths and data", &scan.by_bytes, size))
+            (ranking(request, top, "Most children", &scan.by_children, number))
         }
         section.card id="quotas" {
             header { h2 { "Quotas " small { (number(quotas.len())) } } }
@@ -37,16 +37,26 @@ pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     })
 }
 
-fn ranking(visit: &ConsoleRequest, top: &str, title: &str, ranking: &Ranking, unit: fn(u64) -> String) -> Markup {
+fn ranking(
+    request: &ConsoleRequest,
+    top: &str,
+    title: &str,
+    ranking: &SubtreeRanking,
+    unit: fn(u64) -> String,
+) -> Markup {
     let rows: Vec<_> =
-        ranking.0.iter().rev().filter(|(_, path)| visit.is_reachable(top, path)).take(RANKING_ROWS).collect();
+        ranking.0.iter().rev().filter(|(_, path)| request.is_reachable(top, path)).take(RANKING_ROWS).collect();
     html! {
         section.card {
             header { h2 { (title) } }
             @if let Some((largest, _)) = rows.first() {
                 ol.ranking {
                     @for (value, path) in &rows {
-                        li { (path_link("tree", path, path)) span.time { (unit(*value)) } progress value=(value) max=(largest) aria-hidden="true" {} }
+                        li {
+                            (path_link("tree", path, path))
+                            span.time { (unit(*value)) }
+                            progress value=(value) max=(largest) aria-hidden="true" {}
+                        }
                     }
                 }
             } @else { p.empty { "None of the largest subtrees is under this path." } }
@@ -54,8 +64,8 @@ fn ranking(visit: &ConsoleRequest, top: &str, title: &str, ranking: &Ranking, un
     }
 }
 
-fn quota(visit: &ConsoleRequest, path: &str) -> [Markup; 3] {
-    let read = |kind: QuotaNode| visit.read(&kind.path(path), |node| Quota::from_data(node.data())).ok()?.ok();
+fn quota(request: &ConsoleRequest, path: &str) -> [Markup; 3] {
+    let read = |kind: QuotaNode| request.read(&kind.path(path), |node| Quota::from_data(node.data())).ok()?.ok();
     let name = path_link("tree", path, path);
     let (Some(limits), Some(used)) = (read(QuotaNode::Limits), read(QuotaNode::Stats)) else {
         return [name, badge("warn", "cannot be read"), html! {}];

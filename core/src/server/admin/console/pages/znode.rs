@@ -19,13 +19,13 @@ use crate::state::auth::user_name;
 use crate::state::tree::NodeKind;
 use crate::wire::{Acl, Perms, Stat, path};
 
-pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
-    let path = visit.params.path()?;
-    let (stored, stat, kind, acl) = visit.read(path, |node| {
+pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    let path = request.params.path()?;
+    let (stored, stat, kind, acl) = request.read(path, |node| {
         (node.data().unwrap_or_default().to_vec(), node.stat(), node.kind(), Arc::clone(node.acl()))
     })?;
     let recipe = {
-        let tree = visit.context.shared.tree();
+        let tree = request.context.shared.tree();
         tree.node(path).and_then(|node| detect_recipe(&tree, path, node))
     };
     let to = |page| link(page, &[("path", path)]);
@@ -34,7 +34,7 @@ pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             (breadcrumbs(path)) (kind_badge(kind))
             div.actions {
                 @if let Some(recipe) = recipe { a.button.primary href=(to("recipe")) { "View as " (recipe.kind()) } }
-                @if visit.check_writable().is_ok() {
+                @if request.check_writable().is_ok() {
                     a.button href=(to("edit")) { "Edit data" }
                     a.button href=(to("create")) { "New child" }
                     a.button href=(to("acl")) { "Edit ACL" }
@@ -44,10 +44,10 @@ pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
         }
         div.split {
             div {
-                div { @if !stored.is_empty() { (data::card(visit, path, &stored)) } }
-                (children(visit, path, &stat)?)
+                div { @if !stored.is_empty() { (data::card(request, path, &stored)) } }
+                (children(request, path, &stat)?)
             }
-            aside { (stat_card(visit, &stat)) (acl_card(visit, &acl)) (watchers(visit, path)) }
+            aside { (stat_card(request, &stat)) (acl_card(request, &acl)) (watchers(request, path)) }
         }
     })
 }
@@ -61,25 +61,25 @@ fn kind_badge(kind: NodeKind) -> Markup {
     }
 }
 
-fn children(visit: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, ConsoleError> {
-    let anchor = match visit.params.get("before") {
+fn children(request: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, ConsoleError> {
+    let anchor = match request.params.get("before") {
         // A name cannot contain a slash, so "/" is free to mean the last page.
         Some("/") => PageAnchor::End,
         Some(name) => PageAnchor::Before(name),
-        None => PageAnchor::After(visit.params.text("after")),
+        None => PageAnchor::After(request.params.text("after")),
     };
-    let listing = children::page(visit, path, visit.params.text("filter"), anchor)?;
+    let listing = children::page(request, path, request.params.text("filter"), anchor)?;
     let (first, last) =
         (listing.names.first().map_or("/", String::as_str), listing.names.last().map_or("", String::as_str));
     let links = [("", ""), ("", first), (last, ""), ("", "/")]
-        .map(|(after, before)| visit.link(&[("after", after), ("before", before)]));
-    let rows = listing.names.iter().filter_map(|name| child(visit, &path::join(path, name)));
+        .map(|(after, before)| request.link(&[("after", after), ("before", before)]));
+    let rows = listing.names.iter().filter_map(|name| child(request, &path::join(path, name)));
     let empty = if stat.num_children == 0 { "No children." } else { "No child matches." };
     Ok(html! {
         section.card id="children" {
             header {
                 h2 { "Children " small { (number(stat.num_children)) } }
-                @if stat.num_children > 0 { (filter(visit, "filter", "Filter by name", &["path"])) }
+                @if stat.num_children > 0 { (filter(request, "filter", "Filter by name", &["path"])) }
             }
             (table("Children", ["Name", "Children", "Data", "Size", "Modified"], rows, empty))
             (pager(listing.skipped, listing.names.len(), listing.matching, &links))
@@ -87,15 +87,15 @@ fn children(visit: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, C
     })
 }
 
-fn child(visit: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
+fn child(request: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
     let name = path_link("tree", path, path::name(path));
-    match visit.read(path, |node| (node.stat(), node.kind(), data::preview(node.data().unwrap_or_default()))) {
+    match request.read(path, |node| (node.stat(), node.kind(), data::preview(node.data().unwrap_or_default()))) {
         Ok((stat, kind, preview)) => Some([
             html! { (name) " " (kind_badge(kind)) },
             html! { @if stat.num_children > 0 { (number(stat.num_children)) } },
             preview,
             html! { @if stat.data_length > 0 { span.time { (size(stat.data_length as u64)) } } },
-            ago(visit, stat.mtime),
+            ago(request, stat.mtime),
         ]),
         Err(ConsoleError::Unreadable(_)) => {
             Some([html! { (name) " " (badge("warn", "no access")) }, html! {}, html! {}, html! {}, html! {}])
@@ -104,14 +104,14 @@ fn child(visit: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
     }
 }
 
-fn stat_card(visit: &ConsoleRequest, stat: &Stat) -> Markup {
+fn stat_card(request: &ConsoleRequest, stat: &Stat) -> Markup {
     html! {
         section.card {
             header { h2 { "Stat" } }
             dl.facts {
                 @if stat.ephemeral_owner != 0 { (fact("Owner", session_link(stat.ephemeral_owner))) }
-                (fact("Created", ago(visit, stat.ctime)))
-                (fact("Modified", ago(visit, stat.mtime)))
+                (fact("Created", ago(request, stat.ctime)))
+                (fact("Modified", ago(request, stat.mtime)))
                 (fact("Data", size(stat.data_length as u64)))
                 (fact("Data version", stat.version))
                 (fact("Children version", stat.cversion))
@@ -125,7 +125,7 @@ fn stat_card(visit: &ConsoleRequest, stat: &Stat) -> Markup {
 }
 
 /// Renders the ACL. Digests are omitted, because they are password hashes.
-fn acl_card(visit: &ConsoleRequest, acl: &[Acl]) -> Markup {
+fn acl_card(request: &ConsoleRequest, acl: &[Acl]) -> Markup {
     let all = [
         (Perms::CREATE, "create"),
         (Perms::DELETE, "delete"),
@@ -133,8 +133,8 @@ fn acl_card(visit: &ConsoleRequest, acl: &[Acl]) -> Markup {
         (Perms::WRITE, "write"),
         (Perms::ADMIN, "admin"),
     ];
-    let yours: Vec<&str> =
-        all.into_iter().filter(|(perm, _)| visit.permits(acl, *perm)).map(|(_, name)| name).collect();
+    let granted: Vec<&str> =
+        all.into_iter().filter(|(perm, _)| request.permits(acl, *perm)).map(|(_, name)| name).collect();
     html! {
         section.card id="acl" {
             header { h2 { "ACL" } }
@@ -143,20 +143,20 @@ fn acl_card(visit: &ConsoleRequest, acl: &[Acl]) -> Markup {
                     (fact(&format!("{}:{}", entry.id.scheme, shorten(user_name(&entry.id), 200)), html! { span.id { (entry.perms) } }))
                 }
             }
-            p.note { "Your permissions: " (yours.join(", ")) "." }
+            p.note { "Your permissions: " (granted.join(", ")) "." }
         }
     }
 }
 
-fn watchers(visit: &ConsoleRequest, path: &str) -> Markup {
-    let watching: Vec<_> = visit.context.shared.watches().watching(path).take(PAGE_SIZE + 1).collect();
-    let handles = watching.iter().take(PAGE_SIZE).filter_map(|conn| visit.context.registry.get(*conn));
+fn watchers(request: &ConsoleRequest, path: &str) -> Markup {
+    let watching: Vec<_> = request.context.shared.watches().watching(path).take(PAGE_SIZE + 1).collect();
+    let handles = watching.iter().take(PAGE_SIZE).filter_map(|conn| request.context.registry.get(*conn));
     let rows = handles
         .map(|handle| [session_link(handle.session.load(Ordering::Relaxed)), handle.remote.ip().to_string().render()]);
     html! {
         section.card id="watchers" {
             header { h2 { "Watchers " small { "at this member" } } }
-            @if let Err(problem) = visit.check_whitelisted("wchp") { p.empty { (problem) } } @else {
+            @if let Err(error) = request.check_whitelisted("wchp") { p.empty { (error) } } @else {
                 (table("Watchers", ["Session", "From"], rows, "No watches on this path."))
                 @if watching.len() > PAGE_SIZE { p.note { "Showing the first " (PAGE_SIZE) "." } }
             }

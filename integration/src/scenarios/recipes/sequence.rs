@@ -9,29 +9,29 @@ use super::prelude::*;
 
 const NAME: &str = "names";
 
-/// The `names` scenario.
+/// The `names` scenario: actors call [`Sequence::next`] concurrently, and the numbers must be unique and increasing.
 #[derive(Debug)]
-pub struct Sequences;
+pub struct SequenceScenario;
 
 #[async_trait]
-impl Scenario for Sequences {
+impl RecipeScenario for SequenceScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let next = Sequence::next("/names").on(&actor.client).prefix("order-").into_future();
-        let name = actor.operation(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
+        let name = actor.record_or_cancel(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
         ensure!(name.text == format!("order-{:010}", name.number), "number {} has the name {name}", name.number);
         Ok(())
     }
 
-    fn check(&self, history: &History) -> Result<usize, Violation> {
+    fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_increasing(history, NAME)?;
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let created: Vec<i64> = commits.log.iter().filter_map(|record| sequence_number(&record.txn)).collect();
         let (distinct, calls) = (created.iter().collect::<BTreeSet<_>>(), calls::of(history, NAME));
         ensure!(distinct.len() == created.len(), "a number was created twice: {created:?}");

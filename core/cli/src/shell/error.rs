@@ -5,8 +5,8 @@ use std::{fmt, io};
 use menagerie_core::client::{Error, UnavailableReason};
 use menagerie_core::wire::{ErrorCode, path};
 
-use super::command::Command;
-use super::parser::ParseError;
+use super::command::ShellCommand;
+use super::parser::CommandParseError;
 
 /// An error of a shell command. Its `Display` text may include a hint on a second line.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ enum ShellErrorKind {
 pub mod exit_code {
     /// The command succeeded.
     pub const OK: u8 = 0;
-    /// The command was rejected, for example because the znode does not exist.
+    /// The command failed, for example because the znode does not exist, or `diff` found differences.
     pub const REFUSED: u8 = 1;
     /// The command line or a shell command is invalid.
     pub const USAGE: u8 = 2;
@@ -58,10 +58,10 @@ impl ShellError {
     }
 
     /// Creates an error for a client call that failed while `command` ran.
-    pub(super) fn from_call(command: &Command, error: Error) -> Self {
+    pub(super) fn from_call(command: &ShellCommand, error: Error) -> Self {
         let path = error.path().or(command.path()).unwrap_or_default();
         let acl_path = match command {
-            Command::Create { .. } | Command::Delete { .. } => path::parent(path),
+            ShellCommand::Create { .. } | ShellCommand::Delete { .. } => path::parent(path),
             _ => path,
         };
         let message = describe(&error, path) + &hint_line(hint(&error, command, path, acl_path));
@@ -69,7 +69,7 @@ impl ShellError {
     }
 
     /// Creates an error for a `deleteall` batch that failed at `path`, after earlier batches deleted `deleted` znodes.
-    pub(super) fn from_batch(command: &Command, error: Error, path: &str, deleted: usize) -> Self {
+    pub(super) fn from_batch(command: &ShellCommand, error: Error, path: &str, deleted: usize) -> Self {
         let before = match deleted {
             0 if error.may_have_applied() => String::new(),
             0 => "\n  nothing was deleted".to_owned(),
@@ -81,10 +81,10 @@ impl ShellError {
         ShellErrorKind::Server { error, message }.into()
     }
 
-    /// Creates an error for a missing znode. Adds a hint if `obstacle` shows that the chroot itself is missing.
-    pub(super) fn missing(command: &Command, obstacle: Option<&UnavailableReason>) -> Self {
-        let hint = match obstacle {
-            Some(obstacle @ UnavailableReason::NoChroot { path, .. }) => Some(missing_chroot_hint(obstacle, path)),
+    /// Creates an error for a missing znode. Adds a hint if `reason` shows that the chroot itself is missing.
+    pub(super) fn missing(command: &ShellCommand, reason: Option<&UnavailableReason>) -> Self {
+        let hint = match reason {
+            Some(reason @ UnavailableReason::NoChroot { path, .. }) => Some(missing_chroot_hint(reason, path)),
             _ => None,
         };
         ShellErrorKind::Missing(command.path().unwrap_or_default().to_owned() + &hint_line(hint)).into()
@@ -115,11 +115,11 @@ impl From<io::Error> for ShellError {
     }
 }
 
-impl From<ParseError> for ShellError {
-    fn from(error: ParseError) -> Self {
+impl From<CommandParseError> for ShellError {
+    fn from(error: CommandParseError) -> Self {
         match error {
-            ParseError::Unknown { name, hint } => Self::usage(format_args!("unknown command `{name}`: {hint}")),
-            ParseError::Usage { name, detail } => {
+            CommandParseError::Unknown { name, hint } => Self::usage(format_args!("unknown command `{name}`: {hint}")),
+            CommandParseError::Usage { name, detail } => {
                 let usage = super::catalogue::find(name).map(super::catalogue::CommandSpec::usage).unwrap_or_default();
                 Self::usage(format_args!("{name}: {detail}\n  usage: {name} {usage}"))
             }
@@ -135,8 +135,8 @@ fn is_session_gone(error: &Error) -> bool {
         || error.is_timeout()
 }
 
-fn missing_chroot_hint(obstacle: &UnavailableReason, path: &str) -> String {
-    format!("{obstacle}: correct the chroot in the connect string, or connect without it and run `create {path}`")
+fn missing_chroot_hint(reason: &UnavailableReason, path: &str) -> String {
+    format!("{reason}: correct the chroot in the connect string, or connect without it and run `create {path}`")
 }
 
 fn hint_line(hint: Option<String>) -> String {
@@ -177,7 +177,7 @@ fn describe(error: &Error, path: &str) -> String {
 }
 
 /// Returns advice for the user about a failed call. `acl_path` is the znode whose ACL governs the operation.
-fn hint(error: &Error, command: &Command, path: &str, acl_path: &str) -> Option<String> {
+fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Option<String> {
     if error.may_have_applied() {
         return Some("the write may or may not have been applied: check before you retry".to_owned());
     }
@@ -191,30 +191,30 @@ fn hint(error: &Error, command: &Command, path: &str, acl_path: &str) -> Option<
         ErrorCode::NewConfigNoQuorum => {
             return Some("start the new servers first, and wait until they have synced with the leader".to_owned());
         }
-        ErrorCode::NoAuth if matches!(command, Command::Reconfig(_)) => {
+        ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("you need write permission on /zookeeper/config; `addauth` adds credentials".to_owned());
         }
-        ErrorCode::Unimplemented if matches!(command, Command::Reconfig(_)) => {
+        ErrorCode::Unimplemented if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("this server is standalone, so it has no membership to change".to_owned());
         }
         _ => {}
     }
-    if let Some(obstacle @ UnavailableReason::NoChroot { path, .. }) = error.unavailable_reason() {
-        return Some(missing_chroot_hint(obstacle, path));
+    if let Some(reason @ UnavailableReason::NoChroot { path, .. }) = error.unavailable_reason() {
+        return Some(missing_chroot_hint(reason, path));
     }
     command.path()?;
     match error.code()? {
-        ErrorCode::NoNode if matches!(command, Command::Create { .. }) => {
+        ErrorCode::NoNode if matches!(command, ShellCommand::Create { .. }) => {
             Some(format!("its parent must exist first: create {}", path::parent(path)))
         }
         ErrorCode::NodeExists => Some(format!("`set {path} <data>` changes its data; -s appends a number to the name")),
         ErrorCode::NotEmpty => Some(format!("`deleteall {path}` deletes it and everything below it")),
-        ErrorCode::BadVersion if matches!(command, Command::SetAcl { .. }) => {
+        ErrorCode::BadVersion if matches!(command, ShellCommand::SetAcl { .. }) => {
             Some(format!("`stat {path}` shows the current aclVersion"))
         }
         ErrorCode::BadVersion => Some(format!("`stat {path}` shows the current dataVersion")),
         ErrorCode::NoAuth => Some(format!("`getAcl {acl_path}` shows the ACL; `addauth` adds credentials")),
-        ErrorCode::Unimplemented if matches!(command, Command::Create { ttl: Some(_), .. }) => {
+        ErrorCode::Unimplemented if matches!(command, ShellCommand::Create { ttl: Some(_), .. }) => {
             Some("TTL znodes need extendedTypesEnabled=true in the server's zoo.cfg".to_owned())
         }
         ErrorCode::NotReadOnly => {

@@ -7,11 +7,11 @@ use futures_util::FutureExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::persistent_node::NodeKind;
+use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::{NodeStatus, OnConflict, PersistentNode, ensure_session};
 
 use crate::support::{
-    Fault, Proxy, Service, TestResult, eventually, expire_and_wait, skip_time, soon, start_with_client,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
     start_with_proxy,
 };
 
@@ -26,7 +26,7 @@ async fn data(client: &Client, path: &str) -> TestResult<Option<String>> {
 #[tokio::test]
 async fn znode_is_restored_after_deletion_or_overwrite() -> TestResult {
     let (service, client) = start_with_client().await?;
-    for kind in [NodeKind::Ephemeral, NodeKind::Persistent, NodeKind::Container] {
+    for kind in [PersistentNodeKind::Ephemeral, PersistentNodeKind::Persistent, PersistentNodeKind::Container] {
         let path = service.path("kept");
         let node = PersistentNode::start(&path, kind, "one").on(&client).await?;
         let wait_for_data = async |wanted: &str| {
@@ -61,9 +61,11 @@ async fn znode_is_restored_after_deletion_or_overwrite() -> TestResult {
 /// session ended.
 #[tokio::test]
 async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    for (kind, on_conflict) in [(NodeKind::Persistent, OnConflict::Wait), (NodeKind::Container, OnConflict::Replace)] {
+    for (kind, on_conflict) in
+        [(PersistentNodeKind::Persistent, OnConflict::Wait), (PersistentNodeKind::Container, OnConflict::Replace)]
+    {
         let path = service.path(&format!("{on_conflict:?}"));
         service.create_znode(&path).await?;
         let path = format!("{path}/name");
@@ -85,9 +87,9 @@ async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestRes
 
 #[tokio::test]
 async fn scenario_07_znode_is_recreated_after_session_expiry() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    let node = PersistentNode::start(service.path("kept"), NodeKind::Ephemeral, "here").on(&client).await?;
+    let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ephemeral, "here").on(&client).await?;
     let old = client.session_id();
     service.expire(&client).await?;
     let mut status = node.status();
@@ -101,14 +103,15 @@ async fn scenario_07_znode_is_recreated_after_session_expiry() -> TestResult {
     Ok(())
 }
 
-/// Regression test: two owners of one znode overwrote each other's data as fast as the server allowed, indefinitely.
+/// Regression test: two `PersistentNode` owners of one znode overwrote each other's data as fast as the server allowed,
+/// indefinitely.
 #[tokio::test]
 async fn competing_owners_back_off() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("kept");
-    let one = PersistentNode::start(&path, NodeKind::Persistent, "one").on(&client).await?;
-    let two = PersistentNode::start(&path, NodeKind::Persistent, "two").on(&other).await?;
+    let one = PersistentNode::start(&path, PersistentNodeKind::Persistent, "one").on(&client).await?;
+    let two = PersistentNode::start(&path, PersistentNodeKind::Persistent, "two").on(&other).await?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let version = client.get_data(&path).await?.1.version;
     assert!((1..30).contains(&version), "written {version} times");
@@ -123,7 +126,7 @@ async fn competing_owners_back_off() -> TestResult {
 #[tokio::test]
 async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let node = PersistentNode::start(service.path("kept"), NodeKind::Ephemeral, "here").on(&client).await?;
+    let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ephemeral, "here").on(&client).await?;
     let old = client.session_id();
     service.expire(&client).await?;
     let mut status = node.status();
@@ -149,13 +152,15 @@ async fn start_and_remove_survive_lost_replies() -> TestResult {
     let path = service.path("kept");
     service.create_znode(&path).await?;
     client.delete(&path, Version::Any).await?;
-    for (kind, op) in [(NodeKind::Ephemeral, OpCode::Create2), (NodeKind::Container, OpCode::CreateContainer)] {
-        proxy.inject(Fault::BeforeReply(op));
+    for (kind, op) in
+        [(PersistentNodeKind::Ephemeral, OpCode::Create2), (PersistentNodeKind::Container, OpCode::CreateContainer)]
+    {
+        proxy.inject(ProxyFault::BeforeReply(op));
         let node =
             soon("start survives a lost reply", PersistentNode::start(&path, kind, "here").on(&client).into_future())
                 .await??;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
-        proxy.inject(Fault::BeforeReply(OpCode::Delete));
+        proxy.inject(ProxyFault::BeforeReply(OpCode::Delete));
         soon("remove survives a lost reply", node.remove()).await??;
         assert_eq!(data(&client, &path).await?, None);
     }
@@ -166,9 +171,9 @@ async fn start_and_remove_survive_lost_replies() -> TestResult {
 /// before the client reconnected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_persistent_znode_is_removed_in_the_next_session() -> TestResult {
-    let service = Service::start().await?;
-    let (proxy, other) = (Proxy::start(service.hosts()).await?, service.client().await?);
-    for kind in [NodeKind::Persistent, NodeKind::Container] {
+    let service = TestService::start().await?;
+    let (proxy, other) = (FaultProxy::start(service.hosts()).await?, service.client().await?);
+    for kind in [PersistentNodeKind::Persistent, PersistentNodeKind::Container] {
         let (client, path) = (proxy.client().await?, service.path("kept"));
         let node = PersistentNode::start(&path, kind, "here").on(&client).await?;
         let session = client.session();
@@ -188,7 +193,7 @@ async fn ttl_znode_is_touched_as_in_curator() -> TestResult {
     let path = service.path("kept");
     let touch = format!("{path}/touch");
     let ttl = Duration::from_secs(10);
-    let node = PersistentNode::start(&path, NodeKind::Ttl(ttl), "here").on(&client).await?;
+    let node = PersistentNode::start(&path, PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     // One round trip lets the background task start its timer.
     client.sync("/").await?;
     for touches in 1..=3 {
@@ -205,15 +210,16 @@ async fn ttl_znode_is_touched_as_in_curator() -> TestResult {
     // A crashed process leaves both znodes behind, and the next owner adopts them.
     client.create(&path, "left", CreateMode::Container).await?;
     client.create(&touch, "", CreateMode::Persistent).await?;
-    let node = PersistentNode::start(&path, NodeKind::Ttl(ttl), "here").on(&client).await?;
+    let node = PersistentNode::start(&path, PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     assert_eq!(data(&client, &path).await?.as_deref(), Some("here"));
     drop(node);
-    // The child must be deleted first. Regression test: deleting the parent first failed, and left the parent behind.
+    // The `touch` child must be deleted first. Regression test: deleting the parent first failed, and left the parent
+    // behind.
     eventually("both znodes are removed", || data(&client, &path), Option::is_none).await?;
     Ok(())
 }
 
-/// Regression test: the znode was a container, which the server reaps only after it has had a child. If the process
+/// Regression test: the TTL znode was a container, which the server reaps only after it has had a child. If the process
 /// died before creating the child, the znode leaked.
 #[tokio::test]
 async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
@@ -221,26 +227,28 @@ async fn promise_08_ttl_znode_is_removed_when_its_process_dies() -> TestResult {
     let server =
         Server::builder().extended_types_enabled(true).container_check_interval(check_interval).start().await?;
     let (proxy, other) =
-        (Proxy::start(&server.connect_string()).await?, Client::connect(server.connect_string()).await?);
+        (FaultProxy::start(&server.connect_string()).await?, Client::connect(server.connect_string()).await?);
     let client = proxy.client().await?;
-    proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
-    let keep = PersistentNode::start("/kept", NodeKind::Ttl(2 * check_interval), "here").on(&client).into_future();
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
+    let keep =
+        PersistentNode::start("/kept", PersistentNodeKind::Ttl(2 * check_interval), "here").on(&client).into_future();
+    let partitioned = eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed);
     tokio::select! {
         kept = keep => return Err(format!("returned {kept:?} while partitioned").into()),
-        dead = eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed) => drop(dead?),
+        outcome = partitioned => drop(outcome?),
     }
     eventually("the znode is removed", || data(&other, "/kept"), Option::is_none).await?;
     Ok(())
 }
 
-/// Regression test: after a session expiry, the child was not touched until the TTL had elapsed.
+/// Regression test: after a session expiry, the `touch` child of a TTL znode was not updated until the TTL had elapsed.
 #[tokio::test]
 async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let ttl = Duration::from_secs(40);
     let start = tokio::time::Instant::now();
-    let node = PersistentNode::start(service.path("kept"), NodeKind::Ttl(ttl), "here").on(&client).await?;
+    let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     expire_and_wait(&service, &client).await?;
     // Open the new session first, so that skipping time does not interrupt its handshake.
     let _renewed = ensure_session(&client).await?;

@@ -1,5 +1,5 @@
-//! Presences: the znode has the latest data for as long as its handle lives, despite deletions, foreign writes and
-//! expiries, and it disappears with the handle.
+//! Persistent nodes: the znode has the latest data for as long as its handle lives, despite deletions, writes by other
+//! clients and session expiries, and it disappears with the handle.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use menagerie_core::client::Version;
 use menagerie_core::wire::txn::Txn;
 use menagerie_recipes::PersistentNode;
-use menagerie_recipes::persistent_node::NodeKind;
+use menagerie_recipes::persistent_node::PersistentNodeKind;
 
 use super::prelude::*;
 
@@ -17,27 +17,28 @@ const PATH: &str = "/presence";
 /// The data that an actor writes into another actor's znode.
 const FOREIGN: &str = "foreign";
 
-/// The `presence` scenario.
+/// The `presence` scenario: actors keep `PersistentNode`s and delete or overwrite each other's znodes. Each znode must
+/// be restored while its handle lives, and be removed with the handle.
 #[derive(Debug)]
-pub struct Presences {
-    /// True in the simulation, in which [`Scenario::check_commits`] decides which znodes may remain.
+pub struct PersistentNodeScenario {
+    /// True in the simulation, in which [`RecipeScenario::check_commits`] decides which znodes may remain.
     pub has_commit_log: bool,
 }
 
-/// A presence and the data that was last passed to it.
-struct TrackedPresence {
-    presence: PersistentNode,
+/// A `PersistentNode` and the data that was last passed to it.
+struct TrackedPersistentNode {
+    node: PersistentNode,
     data: String,
 }
 
 #[async_trait]
-impl Scenario for Presences {
+impl RecipeScenario for PersistentNodeScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &Actor) -> Outcome {
-        let mut tracked = keep(actor).await?;
+    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let mut tracked = unstash_or_start(actor).await?;
         if actor.one_in(2) {
             interfere(actor).await;
         }
@@ -45,37 +46,37 @@ impl Scenario for Presences {
             update(actor, &mut tracked).await?;
         }
         actor.idle(300).await;
-        match actor.below(4) {
+        match actor.random_below(4) {
             0 => drop(tracked),
-            1 => withdraw(actor, tracked).await?,
+            1 => remove_and_verify(actor, tracked).await?,
             _ => actor.stash(tracked),
         }
         Ok(())
     }
 
-    async fn settle(&self, actor: &Actor) -> Outcome {
-        let mut tracked = keep(actor).await?;
+    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+        let mut tracked = unstash_or_start(actor).await?;
         let restored = async {
             wait_for_data(actor, &tracked).await?;
             update(actor, &mut tracked).await?;
-            // The presence must recreate its znode with the new data.
-            let _ = actor.client.delete(tracked.presence.path(), Version::Any).await;
+            // The `PersistentNode` must recreate its znode with the new data.
+            let _ = actor.client.delete(tracked.node.path(), Version::Any).await;
             wait_for_data(actor, &tracked).await
         };
         if let Err(failure) = restored.await {
             actor.stash(tracked);
             return Err(failure);
         }
-        withdraw(actor, tracked).await
+        remove_and_verify(actor, tracked).await
     }
 
-    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
         let written: BTreeSet<String> = commits.log.iter().filter_map(|record| describe_write(&record.txn)).collect();
         for confirmed in history.facts(NAME) {
             ensure!(written.contains(confirmed), "the write `{confirmed}` was confirmed, but never committed");
         }
         for name in children(commits.tree, PATH) {
-            // A presence that is dropped before its create is answered cannot recognize an overwritten znode.
+            // A `PersistentNode` that is dropped before its create is answered cannot recognize an overwritten znode.
             let data = commits.tree.node(&format!("{PATH}/{name}")).and_then(|node| node.data());
             ensure!(data == Some(FOREIGN.as_bytes()), "the znode {PATH}/{name} remains");
         }
@@ -87,39 +88,40 @@ impl Scenario for Presences {
     }
 }
 
-/// Returns the stashed presence, or creates one at a path that is never used again.
-async fn keep(actor: &Actor) -> Outcome<TrackedPresence> {
+/// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
+async fn unstash_or_start(actor: &RecipeActor) -> ScenarioResult<TrackedPersistentNode> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
     // Simulated members do not support TTLs, and a killed process would leave a persistent znode behind.
     let kind = if actor.journal.is_simulated() {
-        actor.choose(&[NodeKind::Ephemeral, NodeKind::Persistent, NodeKind::Container])
+        actor.choose(&[PersistentNodeKind::Ephemeral, PersistentNodeKind::Persistent, PersistentNodeKind::Container])
     } else {
-        actor.choose(&[NodeKind::Ephemeral, NodeKind::Ttl(Duration::from_secs(2))])
+        actor.choose(&[PersistentNodeKind::Ephemeral, PersistentNodeKind::Ttl(Duration::from_secs(2))])
     };
     let id = actor.journal.id();
     let create = PersistentNode::start(format!("{PATH}/{id}"), kind, id.to_string()).on(&actor.client).into_future();
-    let presence = actor.maybe_cancel(300, actor.record_call(NAME, (id, 0), create, |_| Some(0))).await?;
-    actor.journal.record_fact(NAME, format!("{} {id}", presence.path()));
-    Ok(TrackedPresence { presence, data: id.to_string() })
+    let node = actor.maybe_cancel(300, actor.record_call(NAME, (id, 0), create, |_| Some(0))).await?;
+    actor.journal.record_fact(NAME, format!("{} {id}", node.path()));
+    Ok(TrackedPersistentNode { node, data: id.to_string() })
 }
 
-/// Sets new data. No fault may fail the call, and a cancelled call must take effect too.
-async fn update(actor: &Actor, tracked: &mut TrackedPresence) -> Outcome {
+/// Sets new data on the node. No fault may fail the call, and a cancelled call must take effect too.
+async fn update(actor: &RecipeActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
-    let set = async { require(tracked.presence.set(tracked.data.clone()).await) };
+    let set = async { require(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
-        actor.journal.record_fact(NAME, format!("{} {}", tracked.presence.path(), tracked.data));
+        actor.journal.record_fact(NAME, format!("{} {}", tracked.node.path(), tracked.data));
     }
     Ok(())
 }
 
-/// Deletes or overwrites a random presence znode. Errors are ignored, because its owner may just have withdrawn it.
-async fn interfere(actor: &Actor) {
+/// Deletes or overwrites the znode of a random `PersistentNode`. Errors are ignored, because its owner may just have
+/// removed it.
+async fn interfere(actor: &RecipeActor) {
     let Some(names) = actor.client.get_children(PATH).await.ok().filter(|names| !names.is_empty()) else { return };
     let path = format!("{PATH}/{}", actor.choose(&names));
-    // An overwritten znode may legitimately remain, which the storm would report as a leak.
+    // An overwritten znode may legitimately remain, which the storm test would report as a leak.
     if actor.journal.is_simulated() && actor.one_in(2) {
         let _ = actor.client.set_data(&path, FOREIGN, Version::Any).await;
     } else {
@@ -127,22 +129,22 @@ async fn interfere(actor: &Actor) {
     }
 }
 
-async fn wait_for_data(actor: &Actor, tracked: &TrackedPresence) -> Outcome {
-    while read(actor, tracked.presence.path()).await?.is_none_or(|data| data != tracked.data) {
+async fn wait_for_data(actor: &RecipeActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
+    while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn withdraw(actor: &Actor, tracked: TrackedPresence) -> Outcome {
-    let path = tracked.presence.path().to_owned();
-    actor.maybe_cancel(60, async { require(tracked.presence.remove().await) }).await?;
+async fn remove_and_verify(actor: &RecipeActor, tracked: TrackedPersistentNode) -> ScenarioResult {
+    let path = tracked.node.path().to_owned();
+    actor.maybe_cancel(60, async { require(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;
     ensure!(data.is_none(), "{path} was withdrawn, but still exists with {data:?}");
     Ok(())
 }
 
-async fn read(actor: &Actor, path: &str) -> Outcome<Option<Bytes>> {
+async fn read(actor: &RecipeActor, path: &str) -> ScenarioResult<Option<Bytes>> {
     actor.client.sync(path).await?;
     match actor.client.get_data(path).await {
         Err(error) if error.is_no_node() => Ok(None),
@@ -150,7 +152,7 @@ async fn read(actor: &Actor, path: &str) -> Outcome<Option<Bytes>> {
     }
 }
 
-/// Formats a write in the same way as the facts of this scenario.
+/// Formats a create or `setData` transaction as `path data`, the form in which actors record confirmed writes.
 fn describe_write(txn: &Txn) -> Option<String> {
     let (path, data) = match txn {
         Txn::Create(_, created) | Txn::CreateContainer(created) => (&created.path, &created.data),

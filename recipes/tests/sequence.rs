@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::{
-    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
     start_with_proxy,
 };
 use menagerie_core::client::Version;
@@ -14,15 +14,15 @@ use menagerie_recipes::{Error, Sequence, with_client};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_callers_get_unique_numbers_without_gaps() -> TestResult {
     const EACH: usize = 20;
-    let service = Service::start().await?;
+    let service = TestService::start().await?;
     let path = service.path("names");
     let mut tasks = Vec::new();
     for _ in 0..3 {
-        let names = Sequence::at(&path).on(&service.client().await?);
+        let sequence = Sequence::at(&path).on(&service.client().await?);
         tasks.push(tokio::spawn(async move {
             let mut got = Vec::new();
             for _ in 0..EACH {
-                got.push(names.next().await?.number);
+                got.push(sequence.next().await?.number);
             }
             assert!(got.is_sorted(), "numbers must increase");
             Ok::<_, Error>(got)
@@ -43,19 +43,19 @@ async fn concurrent_callers_get_unique_numbers_without_gaps() -> TestResult {
 async fn lost_reply_neither_skips_nor_repeats_a_number() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("names");
-    let names = Sequence::at(&path).on(&client);
+    let sequence = Sequence::at(&path).on(&client);
     // Create the parent first, so that the faults hit the sequential creates.
-    assert_eq!(names.next().await?.number, 0);
+    assert_eq!(sequence.next().await?.number, 0);
     for (round, fault) in [
-        Fault::BeforeReply(OpCode::Create2),
-        Fault::BeforeRequest(OpCode::Create2),
-        Fault::BeforeReply(OpCode::Create2),
+        ProxyFault::BeforeReply(OpCode::Create2),
+        ProxyFault::BeforeRequest(OpCode::Create2),
+        ProxyFault::BeforeReply(OpCode::Create2),
     ]
     .into_iter()
     .enumerate()
     {
         proxy.inject(fault);
-        assert_eq!(soon("a name is returned", names.next().into_future()).await??.number, round as u64 + 1);
+        assert_eq!(soon("a name is returned", sequence.next().into_future()).await??.number, round as u64 + 1);
         assert!(!proxy.is_armed());
     }
     eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
@@ -67,12 +67,12 @@ async fn lost_reply_neither_skips_nor_repeats_a_number() -> TestResult {
 async fn cancelled_next_leaves_no_znode_and_numbers_keep_increasing() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("names");
-    let names = Sequence::at(&path).on(&client);
-    let mut last = names.next().await?.number;
+    let sequence = Sequence::at(&path).on(&client);
+    let mut last = sequence.next().await?.number;
     for polls in 1.. {
-        let polled = poll_times(names.next().into_future(), polls, WAIT_TIMEOUT).await;
+        let polled = poll_times(sequence.next().into_future(), polls, WAIT_TIMEOUT).await;
         eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
-        let next = names.next().await?.number;
+        let next = sequence.next().await?.number;
         assert!(next > last);
         last = next;
         if let PollOutcome::Ready(name) = polled {

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::Join;
+use super::PartitionJoinBuilder;
 use crate::session::ambient::on_client;
 
 /// A set of items that is divided among a changing group of members.
@@ -15,9 +15,9 @@ use crate::session::ambient::on_client;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
 /// use futures_util::{StreamExt, TryStreamExt};
-/// use menagerie_recipes::{Partition, partition::Share};
+/// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
 /// let mut shares = Partition::join("/shards", "host-7", ["red", "blue"]).await?;
-/// let held: Vec<Share> = shares.by_ref().take(2).try_collect().await?; // the only member gets both
+/// let held: Vec<PartitionShareGuard> = shares.by_ref().take(2).try_collect().await?; // the only member gets both
 /// assert_ne!(held[0].item(), held[1].item());
 /// # Ok(()) });
 /// ```
@@ -32,7 +32,7 @@ impl Partition {
         path: impl Into<String>,
         id: impl Into<String>,
         items: impl IntoIterator<Item = impl Into<String>>,
-    ) -> Join {
+    ) -> PartitionJoinBuilder {
         Partition::at(path).join(id, items)
     }
 
@@ -49,8 +49,8 @@ impl Partition {
     /// }
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> BoundPartition {
-        BoundPartition { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> PartitionHandle {
+        PartitionHandle { client: None, path: path.into() }
     }
 }
 
@@ -68,18 +68,27 @@ impl Partition {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct BoundPartition {
+pub struct PartitionHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl BoundPartition {
+impl PartitionHandle {
     on_client!(client);
 
     /// Joins the partition as the member `id`.
     ///
     /// All members must pass the same `items`. Await the returned builder to join, optionally after setting options.
-    pub fn join(&self, id: impl Into<String>, items: impl IntoIterator<Item = impl Into<String>>) -> Join {
-        Join::new(self.client.clone(), self.path.clone(), id.into(), items.into_iter().map(Into::into).collect())
+    pub fn join(
+        &self,
+        id: impl Into<String>,
+        items: impl IntoIterator<Item = impl Into<String>>,
+    ) -> PartitionJoinBuilder {
+        PartitionJoinBuilder::new(
+            self.client.clone(),
+            self.path.clone(),
+            id.into(),
+            items.into_iter().map(Into::into).collect(),
+        )
     }
 }
