@@ -15,10 +15,9 @@
 //! # }
 //! ```
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientBuilder, State, StateWatch};
+use menagerie_core::client::{Client, ClientBuilder, StateWatch};
 use tokio::runtime::{Builder, Handle};
 
 use crate::common::error::Error;
@@ -30,8 +29,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A session and a small runtime for calling recipes from synchronous code. It can be shared between threads.
 ///
 /// The session runs on a dedicated thread. Pings, loss notifications and the release of dropped guards therefore
-/// continue while the program's own threads block. If the session expires, its guards are lost, and the next call to
-/// [`wait`](Self::wait) starts a new session.
+/// continue while the program's own threads block. If the session expires, its guards are lost, and the client
+/// starts a new session.
 ///
 /// Dropping the runtime finishes pending releases and then closes the session. This takes several seconds if no server
 /// responds, or if a guard or a clone of the client is still alive. Any remaining guards are then lost.
@@ -54,7 +53,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// ```
 #[derive(Debug)]
 pub struct BlockingRuntime {
-    client: Mutex<Client>,
+    client: Client,
     // Declared after `client` so that it is dropped later, when the session is already closing.
     background: BackgroundRuntime,
 }
@@ -64,7 +63,7 @@ pub struct BlockingRuntime {
 struct BackgroundRuntime {
     /// The tokio runtime. It is `None` only during `drop`, which takes it to shut it down.
     tokio: Option<tokio::runtime::Runtime>,
-    session: Mutex<StateWatch>,
+    states: StateWatch,
 }
 
 impl BlockingRuntime {
@@ -87,9 +86,9 @@ impl BlockingRuntime {
         let tokio = Builder::new_current_thread().enable_all().build();
         let tokio = tokio.map_err(|error| Error::Invalid(format!("cannot start the tokio runtime: {error}")))?;
         // This runtime makes progress only inside `block_on`, so the session needs its own thread.
-        let client = tokio.block_on(settings.dedicated_thread().connect())?;
-        let background = BackgroundRuntime { tokio: Some(tokio), session: Mutex::new(client.states()) };
-        Ok(BlockingRuntime { client: Mutex::new(client), background })
+        let client = tokio.block_on(settings.dedicated_thread(true).connect())?;
+        let background = BackgroundRuntime { tokio: Some(tokio), states: client.states() };
+        Ok(BlockingRuntime { client, background })
     }
 
     /// Blocks the current thread until `work` completes, and returns its result.
@@ -121,27 +120,15 @@ impl BlockingRuntime {
     pub fn wait<T, E: Into<Error>>(&self, work: impl IntoFuture<Output = Result<T, E>>) -> Result<T, Error> {
         ensure_not_in_runtime()?;
         let Some(tokio) = &self.background.tokio else { return Err(Error::SessionExpired) };
-        let client = self.live_client()?;
+        let client = self.client();
         // Call `into_future` inside the runtime and the client scope: it may look up the ambient client and start
         // timers.
         tokio.block_on(with_client(client, async { work.into_future().await })).map_err(Into::into)
     }
 
-    /// Returns the current client, for direct requests or to pass to a recipe, as in `Lock::at(path).on(&client)`.
+    /// Returns the client, for direct requests or to pass to a recipe, as in `Lock::at(path).on(&client)`.
     pub fn client(&self) -> Client {
-        self.client.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Returns the client, first replacing it with a new one with the same settings if its session has expired.
-    ///
-    /// The new client may not be connected yet. The caller's own timeout covers that wait.
-    fn live_client(&self) -> Result<Client, Error> {
-        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if client.state() == State::Expired {
-            *client = client.reopen_lazily()?;
-            *self.background.session.lock().unwrap_or_else(PoisonError::into_inner) = client.states();
-        }
-        Ok(client.clone())
+        self.client.clone()
     }
 }
 
@@ -150,10 +137,7 @@ impl Drop for BackgroundRuntime {
         let Some(tokio) = self.tokio.take() else { return };
         if ensure_not_in_runtime().is_ok() {
             // Pending cleanups keep the session open until they finish, so this waits for them too.
-            let session = self.session.get_mut().unwrap_or_else(PoisonError::into_inner);
-            drop(
-                tokio.block_on(async { tokio::time::timeout(CLOSE_TIMEOUT, session.wait_for(State::is_final)).await }),
-            );
+            drop(tokio.block_on(async { tokio::time::timeout(CLOSE_TIMEOUT, self.states.ended()).await }));
         }
         // A plain drop of the runtime would panic in an async context.
         tokio.shutdown_background();

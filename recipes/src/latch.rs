@@ -12,9 +12,9 @@
 //!
 //! * **Guarantee.** Each call to [`Latch::count_down`] decrements the count exactly once, even if its reply is lost.
 //!   Waiters proceed when the count reaches zero, and it then stays at zero.
-//! * **Failures.** A decrement persists if its process dies. Waiters keep waiting across disconnects, and fail if their
-//!   session expires. To wait for live processes instead of completed work, use [`DoubleBarrier`](crate::DoubleBarrier)
-//!   or [`Group`](crate::Group).
+//! * **Failures.** A decrement persists if its process dies. Waiters keep waiting across disconnects and session
+//!   expiry. To wait for live processes instead of completed work, use [`DoubleBarrier`](crate::DoubleBarrier) or
+//!   [`Group`](crate::Group).
 //! * **Fencing.** None: a latch has no owner.
 //! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. To reuse the latch, delete this
 //!   znode after all waiters have returned; a waiter that has not returned yet waits for the new count. Each decrement
@@ -33,6 +33,7 @@ use crate::common::retry::until_answered;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
 
 /// A countdown latch that any process can decrement or wait for.
@@ -83,7 +84,11 @@ impl Latch {
     /// # Cancel safety
     /// If the future is dropped, the count may or may not have been decremented.
     pub async fn count_down(&self) -> Result<u32, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, |session| self.count_down_in(session)).await
+    }
+
+    async fn count_down_in(&self, client: Client) -> Result<u32, Error> {
         let mut register = CasRegister::new(&client, &self.path, false, self.parents);
         let description = format!("count down {}", self.path);
         loop {
@@ -103,7 +108,7 @@ impl Latch {
     /// # Errors
     /// [`Error::Malformed`] if the znode's data is not a count.
     pub async fn remaining(&self) -> Result<u32, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         let register = CasRegister::new(&client, &self.path, true, self.parents);
         register.read().await?.map_or(Ok(self.count), |(data, _)| self.decode(&data))
     }
@@ -114,7 +119,7 @@ impl Latch {
     }
 
     async fn wait_for_zero(&self) -> Result<(), Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         loop {
             match until_answered(|| client.get_data_and_watch(&self.path)).await {
                 Ok((data, _, _)) if self.decode(&data)? == 0 => return Ok(()),
@@ -174,7 +179,6 @@ impl IntoFuture for LatchWaitBuilder {
     /// Waits until the count reaches zero.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Malformed`] if the znode's data is not a count.
     ///

@@ -47,30 +47,33 @@
 //! expires. *Found by GUID* means that the recipe finds its znode again by a GUID in the name or data, instead of
 //! creating a second one.
 //!
+//! After an expiry the client starts a new session. Guards report their loss, while handles, streams and pending
+//! acquisitions continue. A recipe that is given a [bound](Client::bind_session) client ends with that session instead.
+//!
 //! | Recipe | Guarantee | Curator / Kazoo equivalent | After a lost reply | After session expiry | Tested with |
 //! | --- | --- | --- | --- | --- | --- |
-//! | [`Lock`] | One holder, in FIFO order | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | Found by GUID | [`HeldResource::lost`] resolves; not reacquired | Disconnects and cancellation at every await point |
+//! | [`Lock`] | One holder, in FIFO order | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | Found by GUID | [`HeldResource::lost`] resolves; a waiter joins the queue again | Disconnects and cancellation at every await point |
 //! | [`RwLock`] | Many readers or one writer, in FIFO order | `InterProcessReadWriteLock` / `ReadLock`, `WriteLock` | Found by GUID; upgrades and downgrades are multis | Same as `Lock` | Disconnects and cancellation at every await point |
 //! | [`Semaphore`] | A limited number of holders, in FIFO order; multiple permits are acquired atomically | `InterProcessSemaphoreV2` / `Semaphore` | Found by GUID; one multi takes the permits and leaves the queue | Same as `Lock` | Disconnects and cancellation at every await point |
 //! | [`lock::ExclusiveLock`] | One holder, in no particular order; a release wakes all waiters | – | Found by GUID | Same as `Lock` | Meant for teaching, and used for `/master` |
-//! | [`Election`] | One leader, in FIFO order; epochs increase | `LeaderLatch`, `LeaderSelector` / `Election` | Found by GUID | [`Election::run`] campaigns again | Disconnects, session expiry |
-//! | [`Barrier`] | No waiter proceeds while the barrier is up | `DistributedBarrier` / `Barrier` | Found by GUID | A held barrier is lifted; waiters fail | Disconnects, session expiry |
-//! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left | Disconnects, session expiry |
-//! | [`Latch`] | Each decrement counts once; no waiter proceeds before zero | – | Retried, applied once | Decrements persist | Lost replies, disconnects |
+//! | [`Election`] | One leader, in FIFO order; epochs increase | `LeaderLatch`, `LeaderSelector` / `Election` | Found by GUID | The leader reports the loss; waiting candidates and [`Election::run`] campaign again | Disconnects, session expiry |
+//! | [`Barrier`] | No waiter proceeds while the barrier is up | `DistributedBarrier` / `Barrier` | Found by GUID | A held barrier is lifted; waiters keep waiting | Disconnects, session expiry |
+//! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left, and its wait fails | Disconnects, session expiry |
+//! | [`Latch`] | Each decrement counts once; no waiter proceeds before zero | – | Retried, applied once | Decrements persist; waiters keep waiting | Lost replies, disconnects |
 //! | [`Group`] | Lists the live members and their payloads | `GroupMember` / `Party` | No duplicate znode | The member rejoins | Disconnects, session expiry |
 //! | [`Partition`] | One holder per item; items are spread evenly, and few move on a rebalance | – / `SetPartitioner` | Found by GUID | Each held item reports the loss; the member rejoins | Disconnects, session expiry |
 //! | [`PersistentNode`] | An ephemeral, persistent, container or TTL znode stays in place | `PersistentNode`, `PersistentTtlNode` / – | No duplicate znode | Recreated in a new session | Disconnects, session expiry |
-//! | [`Counter`], [`counter::IdAllocator`] | Each addition is applied once; no id is issued twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | Retried, applied once | [`Error::Indeterminate`] if a write was pending | Lost replies |
+//! | [`Counter`], [`counter::IdAllocator`] | Each addition is applied once; no id is issued twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | Retried, applied once | Continues; [`Error::Indeterminate`] if a pending write may have been applied | Lost replies |
 //! | [`SharedValue`] | A versioned write replaces only the value that was read; readers eventually see the latest value | `SharedValue`, `SharedCount` / `DataWatch` | Retried, applied once | Continues in a new session | Disconnects, session expiry, invalid payloads |
-//! | [`Queue`] | Each put is applied once; at-least-once delivery to one consumer at a time; only the current consumer can acknowledge | `DistributedQueue`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue` / `LockingQueue` | Puts and acknowledgements are retried, applied once | The item is redelivered | Disconnects, session expiry |
-//! | [`RateLimit`] | A limited number of permits per period, across all processes | – | Retried, applied once | Permits already taken stay used | Lost replies, contention |
-//! | [`Topic`] | Each message is published once, and read in order at least once | Curator's `pubsub` example / – | Retried, applied once | Subscriptions end, and can resume from a token | Disconnects, retention |
+//! | [`Queue`] | Each put is applied once; at-least-once delivery to one consumer at a time; only the current consumer can acknowledge | `DistributedQueue`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue` / `LockingQueue` | Puts and acknowledgements are retried, applied once | The item is redelivered; takes and streams continue | Disconnects, session expiry |
+//! | [`RateLimit`] | A limited number of permits per period, across all processes | – | Retried, applied once | Continues; permits already taken stay used | Lost replies, contention |
+//! | [`Topic`] | Each message is published once, and read in order at least once | Curator's `pubsub` example / – | Retried, applied once | Subscriptions continue | Disconnects, retention |
 //! | [`Cache`] | Every lasting change is seen, in order per znode; recreated znodes are detected | `CuratorCache` / `TreeCache` | Not applicable: it only reads | Reread in a new session | Disconnects, session expiry |
 //! | [`discovery`] | An instance is registered once, and stays registered while its session lives; resolvers track changes | `ServiceDiscovery`, `ServiceProvider` / – | No duplicate znode | Registered again in a new session | Disconnects, session expiry |
 //! | [`Sequence`] | Numbers are unique, and later calls get higher ones | – | Found by GUID, so no number is skipped | The sequence continues | Lost replies |
-//! | [`TxnRunner`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | [`Error::Indeterminate`] if the outcome could not be checked | Lost replies, contention |
-//! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | [`TwoPhaseTxn::resume`], or the participants decide | Lost replies, crashed coordinators and participants |
-//! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Applied steps persist | Lost replies, races, lost locks |
+//! | [`TxnRunner`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | Continues; [`Error::Indeterminate`] if a commit was pending | Lost replies, contention |
+//! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | Coordinators and participants continue | Lost replies, crashed coordinators and participants |
+//! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Continues under a new lock | Lost replies, races, lost locks |
 //! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
 //! | [`master_worker`] | Each task has exactly one result, even if the master or workers crash | – | Each state transition is one multi | Continues in a new session; tasks are reassigned | Crashes, session expiry |
 //!
@@ -153,7 +156,6 @@ pub use semaphore::Semaphore;
 pub use sequence::Sequence;
 pub use session::ambient;
 pub use session::ambient::{init, with_client};
-pub use session::renewal::ensure_session;
 pub use shared::SharedValue;
 pub use topic::Topic;
 pub use two_phase::TwoPhaseTxn;

@@ -24,7 +24,6 @@
 //!   Curator version is adopted unchanged.
 //! * **Testing.** Tested with deletions, lost replies and session expiry.
 
-use std::mem::replace;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -41,7 +40,6 @@ use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::renewal::ensure_session;
 use crate::session::timeout::WaitTimeout;
 
 /// The name of the child that is written periodically to keep a TTL znode alive.
@@ -124,7 +122,8 @@ impl PersistentNode {
     /// Replaces the znode's data, and waits until this or newer data has been written.
     ///
     /// # Errors
-    /// The error in [`NodeStatus::Ended`] if the znode is no longer maintained.
+    /// - The error in [`NodeStatus::Ended`] if the znode is no longer maintained.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.
@@ -141,6 +140,7 @@ impl PersistentNode {
     ///
     /// # Errors
     /// - [`Error::Client`] if the server rejects the delete, for example with `NOTEMPTY` if the znode has children.
+    /// - [`Error::Timeout`] if the znode is not ephemeral and no server has responded for a session timeout.
     /// - The error in [`NodeStatus::Ended`] if the znode was no longer maintained.
     ///
     /// # Cancel safety
@@ -202,7 +202,7 @@ impl PersistentNodeBuilder {
     parents_and_timeout!();
 
     async fn begin(self) -> Result<PersistentNode, Error> {
-        let client = ambient::resolve(self.client, &self.path).await?;
+        let client = ambient::select(self.client, &self.path).await?;
         let PersistentNodeBuilder { path, kind, data, parents, on_conflict, .. } = self;
         let (mode, ttl) = match kind {
             PersistentNodeKind::Ephemeral => (CreateMode::Ephemeral, None),
@@ -248,42 +248,27 @@ async fn start_touching(
     ttl: Duration,
     keep_parent: KeepAliveGuard,
 ) -> Result<oneshot::Sender<RemovedSignal>, Error> {
-    let cleanup = arm_child_cleanup(client, &child);
+    let target = CleanupTarget::Unique(child.clone());
+    let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
     let (stop_tx, stop_rx) = oneshot::channel();
     client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, keep_parent));
     Ok(stop_tx)
 }
 
-fn arm_child_cleanup(client: &Client, child: &str) -> CleanupGuard {
-    CleanupGuard::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(child.to_owned())).retry_after_expiry()
-}
-
 async fn keep_touching(
-    mut client: Client,
+    client: Client,
     child: String,
     ttl: Duration,
-    mut cleanup: CleanupGuard,
+    cleanup: CleanupGuard,
     stop_rx: oneshot::Receiver<RemovedSignal>,
     keep_parent: KeepAliveGuard,
 ) {
     let touches = async {
-        let mut pause = ttl / TOUCHES_PER_TTL;
-        loop {
-            tokio::time::sleep(pause).await;
-            pause = ttl / TOUCHES_PER_TTL;
-            match touch(&client, &child, ttl).await {
-                Err(Error::SessionExpired) => match ensure_session(&client).await {
-                    Ok(new_client) => {
-                        replace(&mut cleanup, arm_child_cleanup(&new_client, &child)).disarm();
-                        client = new_client;
-                        // The next write is already overdue.
-                        pause = Duration::ZERO;
-                    }
-                    Err(error) => return debug!(child, %error, "stopped refreshing TTL znode"),
-                },
-                Err(error) => debug!(child, %error, "failed to refresh TTL znode; will retry"),
-                Ok(()) => {}
+        while !client.has_ended() {
+            tokio::time::sleep(ttl / TOUCHES_PER_TTL).await;
+            if let Err(error) = touch(&client, &child, ttl).await {
+                debug!(child, %error, "failed to refresh TTL znode");
             }
         }
     };
@@ -293,7 +278,7 @@ async fn keep_touching(
         () = touches => None,
     };
     // Ignore the result: if the child remains, deleting the parent reports the error.
-    drop(cleanup.finish().await);
+    drop(cleanup.finish_or_expire().await);
     drop((keep_parent, removed));
 }
 

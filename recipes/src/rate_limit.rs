@@ -50,6 +50,7 @@ use crate::common::server_clock::ServerClock;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 
 /// The minimum interval between permits, which is the resolution of the stored timestamp.
 const MIN_INTERVAL: Duration = Duration::from_micros(1);
@@ -128,7 +129,16 @@ impl RateLimit {
                 self.path, self.count, self.per
             ))
         })?;
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, |session| self.reserve_in(session, interval, max_wait)).await
+    }
+
+    async fn reserve_in(
+        &self,
+        client: Client,
+        interval: Duration,
+        max_wait: Duration,
+    ) -> Result<Option<Duration>, Error> {
         let mut register = CasRegister::new(&client, &self.path, false, self.parents);
         let description = format!("acquiring a permit from {}", self.path);
         loop {

@@ -13,8 +13,8 @@
 //!   one. Numbers increase by one from 0 to 2147483646, where the server's counter ends. Later numbers have 19 digits
 //!   and keep increasing, but with large gaps.
 //! * **Failures.** A lost reply neither skips nor repeats a number, because the znode is found again by its GUID. Only
-//!   a call that fails or is cancelled can skip a number. The sequence continues across sessions, as long as `<path>`
-//!   is not deleted.
+//!   a call that fails, is cancelled or loses its session can skip a number. The sequence continues across sessions,
+//!   as long as `<path>` is not deleted.
 //! * **Fencing.** None: a name is not held. To register a running process under a name, use a [`Group`](crate::Group).
 //! * **Layout.** Each call creates the ephemeral sequential znode `<path>/_c_<uuid>-name-<sequence>`, and deletes it as
 //!   soon as the number is known. `<path>` is persistent, because recreating it would restart the sequence. Curator and
@@ -37,6 +37,7 @@ use crate::common::number::{is_overflowed, short_synthetic_number};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::{ChildNameKind, LockNaming, NamingScheme as _};
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 use crate::wait_queue::queue::WaitQueue;
 
 /// A generator of unique, increasing numbers and names. See [the module](self) for its guarantees.
@@ -151,11 +152,15 @@ impl UniqueNameBuilder {
     }
 
     async fn get(self) -> Result<UniqueName, Error> {
-        let client = ambient::resolve(self.client, &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, |session| self.get_in(session)).await
+    }
+
+    async fn get_in(&self, client: Client) -> Result<UniqueName, Error> {
         let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
-            directory: self.path,
+            directory: self.path.clone(),
             naming: naming.clone(),
             payload: Bytes::new(),
             parents: ParentPolicy::Persistent,
@@ -183,7 +188,6 @@ impl IntoFuture for UniqueNameBuilder {
     /// # Errors
     /// - [`Error::Path`] if the path is invalid.
     /// - [`Error::NoClient`] if the ambient client cannot connect.
-    /// - [`Error::SessionExpired`] if the session has expired.
     /// - [`Error::Client`] if the server rejects a request, for example with `NOAUTH`.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("sequence.next", path = self.path);

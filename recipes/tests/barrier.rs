@@ -75,8 +75,8 @@ async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persi
     assert!(matches!(loss, LossReason::SessionExpired | LossReason::NodeDeleted), "{loss:?}");
     other.sync("/").await?;
     assert!(other.exists(&raised).await?.is_some());
-    // A waiter fails when its session expires.
-    let waiting = tokio::spawn(Barrier::wait(&raised).on(&other).into_future());
+    // A waiter that is bound to a session fails when that session expires.
+    let waiting = tokio::spawn(Barrier::wait(&raised).on(&other.bind_session()).into_future());
     eventually("the waiter has set its watch", || service.watches(), |count| *count >= 1).await?;
     service.expire(&other).await?;
     assert!(matches!(soon("the waiter fails", waiting).await??, Err(Error::SessionExpired)));

@@ -162,7 +162,7 @@ fn drop_completes_when_the_server_is_down() -> TestResult {
 fn wait_uses_a_new_session_after_expiry() -> TestResult {
     let (server_runtime, service) = start()?;
     let runtime = connect(&service)?;
-    let (client, path) = (runtime.client(), service.path("lock"));
+    let (client, path) = (runtime.client().bind_session(), service.path("lock"));
     let guard = runtime.wait(Lock::acquire(&path))?;
     server_runtime.block_on(expire_and_wait(&service, &client))?;
     assert!(!guard.is_valid());

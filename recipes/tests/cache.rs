@@ -373,12 +373,13 @@ async fn cache_resyncs_in_a_new_session() -> TestResult {
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     proxy.partition().await;
-    service.expire(&client).await?;
+    let expired = client.bind_session();
+    service.expire(&expired).await?;
     create(&other, &format!("{root}/d"), "4").await?;
     proxy.heal();
     mirror.apply_until(&mut events, "Resynced").await?;
     assert_eq!(mirror.take_log(), ["Suspended", "+d=4", "Resynced"]);
-    assert!(client.state().is_final());
+    assert!(expired.has_ended());
     create(&other, &format!("{root}/e"), "5").await?;
     mirror.apply_until(&mut events, "+e=5").await?;
     Ok(())

@@ -174,9 +174,26 @@ async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
     service.expire(&client).await?;
     proxy.heal();
     let unknown = soon("the addition returns", adding).await??;
-    assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
-    let over = soon("an addition after the expiry returns", counter.add(1)).await?;
-    assert!(matches!(over, Err(Error::SessionExpired)), "{over:?}");
+    assert!(matches!(&unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over()), "{unknown:?}");
+    assert_eq!(soon("an addition after the expiry returns", counter.add(1)).await??.post, 3);
+    Ok(())
+}
+
+#[tokio::test]
+async fn addition_that_never_arrived_is_repeated_in_the_new_session() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("count")).on(&client);
+    counter.add(1).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let expire = async {
+        wait_for_fault(&proxy).await?;
+        service.expire(&client).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (added, expired) = tokio::join!(soon("the addition returns", counter.add(1)), expire);
+    expired?;
+    assert_eq!(added??.post, 2);
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use menagerie_recipes::rw_lock::RwNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{
     Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, ParentPolicy, RwLock, Sequence,
-    SharedValue, Topic, ensure_session,
+    SharedValue, Topic,
 };
 
 use crate::support::{LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait, soon};
@@ -170,7 +170,6 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
 
     // The ACL also applies in a replacement session and to znodes created in a transaction.
     expire_and_wait(&service, &client).await?;
-    let client = ensure_session(&client).await?;
     let guard = Lock::acquire("/app/later").on(&client).await?;
     guard.fenced().create("/app/later/state", "", CreateMode::Persistent).commit().await?;
     for created in ["/app/later", guard.path(), "/app/later/state"] {

@@ -229,7 +229,7 @@ async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> Tes
     let (holder, client) = (service.client().await?, service.client().await?);
     let leadership = Election::campaign(&path, "leader").on(&holder).await?;
     let election = Election::at(&path).on(&client);
-    let waiting = tokio::spawn(election.campaign("a").into_future());
+    let waiting = tokio::spawn(election.campaign("a").on(&client.bind_session()).into_future());
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
     let run = tokio::spawn(run.into_future());

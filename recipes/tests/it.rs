@@ -43,6 +43,7 @@ mod schema;
 mod scoped_guards;
 mod semaphore;
 mod sequence;
+mod session_expiry;
 mod shared;
 mod shutdown;
 mod streams;

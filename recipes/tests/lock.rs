@@ -254,6 +254,7 @@ async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquire
         }
     };
     let (cut_off, guard) = soon("the lock is acquired without a stall", held).await??;
+    let cut_off = cut_off.bind_session();
     let deadline = guard.valid_until().ok_or("the guard has no deadline")?;
     let guard = Arc::new(guard);
     let (next, old) = (Lock::acquire(&path).on(&other).into_future(), Arc::clone(&guard));

@@ -30,7 +30,12 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
         to_ahead.heal();
         to_behind.partition().await;
         let hosts = format!("{},{}", to_ahead.hosts(), to_behind.hosts());
-        let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT).connect().await?;
+        let client = Client::builder()
+            .dedicated_thread(false)
+            .hosts(hosts)
+            .session_timeout(LONG_SESSION_TIMEOUT)
+            .connect()
+            .await?;
         // Sync first, so that this follower has the directory and the fault hits the create of the contender itself.
         soon("the follower is up to date", client.sync("/lock")).await??;
         to_ahead.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));

@@ -413,7 +413,7 @@ async fn contender_stream_reports_every_change() -> TestResult {
     let client = service.client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
-    let mut queues = with_client(watcher.clone(), Lock::watch_contenders(&path)).await?;
+    let mut queues = with_client(watcher.bind_session(), Lock::watch_contenders(&path)).await?;
     let paths = |queue: Vec<ContenderInfo>| queue.into_iter().map(|one| one.path).collect::<Vec<_>>();
     let mut next =
         async || TestResult::Ok(soon("the next list arrives", queues.next()).await?.map(|queue| queue.map(paths)));

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, UnavailableReason};
 use menagerie_core::embedded::Server;
-use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue, ensure_session};
+use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
-use crate::support::{SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_and_wait};
+use crate::support::{
+    FaultProxy, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_while_partitioned,
+};
 
 async fn start(port: u16) -> TestResult<Server> {
     Ok(Server::builder().port(port).tick_time(SHORT_SESSION_TIMEOUT / 2).start().await?)
@@ -19,7 +21,7 @@ async fn start(port: u16) -> TestResult<Server> {
 
 /// Connects with a short session timeout, because the first warning is logged after one session timeout.
 async fn connect(hosts: &str) -> TestResult<Client> {
-    Ok(Client::builder().hosts(hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect().await?)
+    Ok(Client::builder().dedicated_thread(false).hosts(hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect().await?)
 }
 
 /// Waits for a log line that contains all of `parts`.
@@ -95,7 +97,7 @@ async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
         _ = next.into_future() => return Err("acquired a lock in a rejected session".into()),
         logged = wait_for_log_line(&lines, &["is behind this client", "waiting_for=\"lock /lock\""]) => logged?,
     }
-    let other = client.reopen().await?;
+    let other = connect(&hosts).await?;
     Lock::acquire("/lock").on(&other).await?.release().await?;
     Ok(())
 }
@@ -122,13 +124,17 @@ async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
-    let hosts = server.connect_string();
-    let client = connect(&hosts).await?;
-    expire_and_wait(&TestService::external(&hosts), &client).await?;
-    server.stop().await;
+    let service = TestService::external(server.connect_string());
+    let proxy = FaultProxy::start(service.hosts()).await?;
+    let client = connect(&proxy.hosts()).await?;
+    let session = client.bind_session();
+    expire_while_partitioned(&service, &session, &proxy).await?;
+    session.states().ended().await;
+    // This runs before the new session's handshake, because the client shares this thread.
+    client.set_hosts("127.0.0.1:1")?;
     let parts = ["session=0x0", "cannot connect to any server", "connection refused"];
     tokio::select! {
-        _ = ensure_session(&client) => return Err("opened a session without a server".into()),
+        _ = client.exists("/") => return Err("opened a session without a server".into()),
         logged = wait_for_log_line(&lines, &parts) => logged?,
     }
     Ok(())

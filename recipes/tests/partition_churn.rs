@@ -174,13 +174,12 @@ impl ChurnHarness {
             }
             MemberFault::Expire => {
                 let ChurnMember { client, proxy, .. } = &self.members[index];
+                let session = client.bind_session();
+                soon("the session is established", session.states().wait_for(State::is_connected)).await?;
                 proxy.partition().await;
-                // `client` refers only to the member's first session, so later sessions cannot be expired here.
-                if !client.state().is_final() {
-                    self.service.expire(client).await?;
-                }
+                self.service.expire(&session).await?;
                 proxy.heal();
-                soon("the client sees the session expire", client.states().wait_for(State::is_final)).await?;
+                soon("the client sees the session expire", session.states().ended()).await?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{NodeStatus, OnConflict, PersistentNode, ensure_session};
+use menagerie_recipes::{NodeStatus, OnConflict, PersistentNode};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
@@ -250,9 +250,9 @@ async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
     let start = tokio::time::Instant::now();
     let node = PersistentNode::start(service.path("kept"), PersistentNodeKind::Ttl(ttl), "here").on(&client).await?;
     expire_and_wait(&service, &client).await?;
-    // Open the new session first, so that skipping time does not interrupt its handshake.
-    let _renewed = ensure_session(&client).await?;
-    // The first touch is now due, and fails in the old session.
+    // Wait for the new session first, so that skipping time does not interrupt its handshake.
+    client.exists("/").await?;
+    // The first touch is now due.
     skip_time(ttl / 2).await?;
     let touch = format!("{}/touch", node.path());
     let version = async || Ok(other.get_data(&touch).await?.1.version);

@@ -219,7 +219,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     let delivery = soon("the waiter gets the item", waiter).await???;
     delivery.ack().await?;
     let before = proxy.request_count(OpCode::GetChildren2);
-    let consumer = queue(&client, &path, QueueLayout::Curator);
+    let consumer = queue(&client.bind_session(), &path, QueueLayout::Curator);
     let waiter = tokio::spawn(async move { consumer.take().await });
     wait_for_child_watches(&proxy, &client, before, 1).await?;
     expire_while_partitioned(&service, &client, &proxy).await?;

@@ -67,7 +67,7 @@ fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
         let service = runtime.block_on(TestService::start())?;
         let session = short_lived.block_on(async {
             let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
-            let client = if has_thread { client.dedicated_thread() } else { client }.connect().await?;
+            let client = client.dedicated_thread(has_thread).connect().await?;
             let _member = Group::join(service.path("group"), "host-1").on(&client).await?;
             let _guards = hold_all(&client, &service).await?;
             TestResult::Ok(client.session())
@@ -94,7 +94,7 @@ fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
     let service = runtime.block_on(TestService::start())?;
     let blocked = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     blocked.block_on(async {
-        let client = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT).dedicated_thread();
+        let client = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT);
         let client = client.connect().await?;
         let guard = Lock::acquire(service.path("lock")).on(&client).await?;
         std::thread::sleep(client.negotiated_timeout() * 3 / 2);

@@ -267,6 +267,7 @@ async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
     let (service, other) = start_with_client().await?;
     let path = service.path("lock");
     let (client, proxy) = service.client_with_proxy().await?;
+    let client = client.bind_session();
     let holder = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
     let writer = tokio::spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
     let waiter = tokio::spawn(RwLock::read(&path).on(&client).enqueue().await?.wait());

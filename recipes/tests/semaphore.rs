@@ -215,7 +215,7 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
 async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("pool");
-    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client);
+    let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client.bind_session());
     let both = pool.acquire_many(2).loss_policy(LossPolicy::Expired).await?;
     let head = tokio::spawn(pool.acquire().into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;

@@ -11,7 +11,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::shared::{SharedValue, ValueChange, ValueChangeStream, VersionedValue};
-use menagerie_recipes::{Error, ParentPolicy, ensure_session, with_client};
+use menagerie_recipes::{Error, ParentPolicy, with_client};
 use tokio::sync::watch;
 
 async fn next(changes: &mut ValueChangeStream<i32>) -> TestResult<Result<ValueChange<i32>, Error>> {
@@ -155,7 +155,7 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     proxy.heal();
     assert_eq!(next_value(&mut changes).await?, 6);
     // Only closing the client ends the stream.
-    ensure_session(&client).await?.close().await?;
+    client.close().await?;
     let last = next(&mut changes).await?;
     assert!(matches!(&last, Err(Error::Client(error)) if error.is_closed()), "{last:?}");
     assert!(soon("the stream ends", changes.next()).await?.is_none());
@@ -172,7 +172,7 @@ async fn scenario_07_receiver_keeps_updating_after_session_expiry() -> TestResul
     let value = SharedValue::open(&path, 1).on(&client).await?;
     let mut receiver = value.watch().await?;
     for (remote_value, local_value) in [(2, 3), (4, 5)] {
-        service.expire(ensure_session(&client).await?.session()).await?;
+        service.expire(&client).await?;
         other.set_data(&path, remote_value.to_string(), Version::Any).await?;
         wait_for_value(&mut receiver, remote_value).await?;
         assert_eq!(value.get().await?.value, remote_value);

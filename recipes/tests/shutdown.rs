@@ -8,17 +8,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, eventually, soon, start_with_client,
-    start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, eventually, expire_and_wait, soon,
+    start_with_client, start_with_proxy,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
-use menagerie_core::client::{State, Version};
+use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::master_worker::{AssignedTask, Handler, Master, TaskClient, TaskFailure, Worker};
 use menagerie_recipes::partition::PartitionShareGuard;
-use menagerie_recipes::{Election, LossPolicy, Partition};
+use menagerie_recipes::persistent_node::PersistentNodeKind;
+use menagerie_recipes::{DoubleBarrier, Election, Error, Group, Lock, LossPolicy, Partition, PersistentNode, Queue};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 /// The time that the simulated work takes to finish after it is recalled.
@@ -177,12 +179,52 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
     Ok(())
 }
 
+/// Regression test: without a server, `set_enabled(false)` and several other shutdown steps waited indefinitely.
+#[tokio::test]
+async fn consecutive_shutdown_steps_share_one_session_timeout() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let registry = ServiceRegistry::<()>::at(service.path("services")).on(&client);
+    let registration = registry.register(ServiceInstance::new("web")).await?;
+    let member = Group::join(service.path("group"), "host-1").on(&client).await?;
+    let node = PersistentNode::start(service.path("node"), PersistentNodeKind::Persistent, "").on(&client).await?;
+    let durable = Lock::acquire(service.path("lock")).on(&client).durable("host-1").await?;
+    let inside = DoubleBarrier::enter(service.path("step"), 1).on(&client).await?;
+    let queue = Queue::<u32>::at(service.path("queue")).on(&client);
+    queue.put(&1).await?;
+    let delivery = queue.take().await?;
+    proxy.partition().await;
+    let steps = async {
+        let timed_out = [
+            registration.set_enabled(false).await,
+            member.set("draining").await,
+            delivery.ack().await,
+            inside.leave().await,
+            durable.release().await,
+            node.remove().await,
+        ];
+        (timed_out, [registration.unregister().await, member.leave().await])
+    };
+    let clock = PausedClockGuard::stop()?;
+    let two_timeouts = async {
+        for _ in 0..1000 {
+            clock.advance(LONG_SESSION_TIMEOUT / 500).await;
+        }
+    };
+    let (timed_out, left) = tokio::select! {
+        biased;
+        outcomes = steps => outcomes,
+        () = two_timeouts => return Err("shutdown is still waiting for a server".into()),
+    };
+    assert!(timed_out.iter().all(|step| matches!(step, Err(Error::Timeout { .. }))), "{timed_out:?}");
+    assert!(left.iter().all(Result::is_ok), "ephemeral znodes expire by themselves: {left:?}");
+    Ok(())
+}
+
 /// Regression test: recipes that were trying to open a new session ignored the shutdown signal.
 #[tokio::test]
 async fn shutdown_interrupts_the_wait_for_a_new_session() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    service.expire(&client).await?;
-    assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
+    expire_and_wait(&service, &client).await?;
     proxy.partition().await;
     let (stop, stopped) = shutdown_signal();
     let election = Election::run("/leader", "host-1", |_lead| pending::<ControlFlow<()>>()).on(&client);

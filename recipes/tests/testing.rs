@@ -38,7 +38,7 @@ async fn expire_ends_the_session_on_server_and_client() -> TestResult {
     assert_eq!(guard.lost().loss(), None);
     proxy.heal();
     assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::SessionExpired);
-    let again = service.expire(&client).await;
+    let again = service.expire(guard.client()).await;
     assert!(again.is_err(), "expiring an expired session must fail");
     Ok(())
 }

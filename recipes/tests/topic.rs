@@ -127,7 +127,8 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     let other = service.client().await?;
     let path = service.path("topic");
     let messages = format!("{path}/messages");
-    let (own_topic, other_topic) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
+    let (own_topic, other_topic) =
+        (Topic::<i32>::at(&path).on(&client.bind_session()), Topic::<i32>::at(&path).on(&other));
     let mut subscription = own_topic.subscribe(StartPosition::Beginning).await?;
     other_topic.publish(&1).await?;
     let first = next(&mut subscription).await?;
@@ -148,7 +149,7 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     assert_eq!(read(&mut subscription, 2).await?, [50, 51]);
     let mut resumed = own_topic.subscribe(StartPosition::Token(first.token)).await?;
     assert_eq!(read(&mut resumed, 2).await?, [50, 51], "a token from the deleted directory must still work");
-    // Session expiry ends the subscription.
+    // Session expiry ends a subscription that is bound to the session.
     expire_while_partitioned(&service, &client, &proxy).await?;
     let last = soon("the subscription yields an error", subscription.next()).await?;
     assert!(matches!(last, Some(Err(Error::SessionExpired))), "{last:?}");

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::{
     PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
-    wait_for_fault,
+    start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
@@ -330,5 +330,23 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
     // By default, a transaction uses the ambient client and the default witness directory.
     let a = &a;
     with_client(client.clone(), TxnRunner::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
+    Ok(())
+}
+
+/// Regression test: the error held the connection loss instead of the expiry, so `is_session_over` returned `false`.
+#[tokio::test]
+async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let runner = TxnRunner::new().on(&client);
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let expire = async {
+        wait_for_fault(&proxy).await?;
+        service.expire(&client).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (unknown, expired) = tokio::join!(runner.run(|t| async move { t.write("/value", "1") }), expire);
+    expired?;
+    assert!(matches!(&unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over()), "{unknown:?}");
     Ok(())
 }

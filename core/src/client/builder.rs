@@ -1,4 +1,4 @@
-//! Builder for client sessions.
+//! Builder for clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,9 @@ use crate::wire::{Acl, Secret};
 #[cfg(feature = "tls")]
 use crate::security::tls::TlsConfig;
 
-/// Builder for a client session. Only [`ClientBuilder::hosts`] is required.
+/// Builder for a client. Only [`ClientBuilder::hosts`] is required.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 #[must_use = "nothing happens before `connect` or `connect_lazily`"]
 pub struct ClientBuilder {
     pub(super) hosts: String,
@@ -29,6 +30,7 @@ pub struct ClientBuilder {
     pub(super) connector: ServerConnector,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<Arc<TlsConfig>>,
+    pub(super) single_session: bool,
     pub(super) dedicated_thread: bool,
     pub(super) clock: SleepClock,
 }
@@ -49,7 +51,8 @@ impl ClientBuilder {
             connector: ServerConnector::default(),
             #[cfg(feature = "tls")]
             tls: None,
-            dedicated_thread: false,
+            single_session: false,
+            dedicated_thread: true,
             clock: SleepClock::system(),
         }
     }
@@ -120,10 +123,18 @@ impl ClientBuilder {
 
     /// Resumes an existing session instead of creating one.
     ///
-    /// Any other client that uses the session is disconnected. If the session has expired, this client ends in
-    /// [`State::Expired`](super::State::Expired).
+    /// Any other client that uses the session is disconnected. If the session has already expired,
+    /// [`connect`](Self::connect) fails, while [`connect_lazily`](Self::connect_lazily) reports the expiry and starts a
+    /// new session. A resumed session that expires later is replaced like any other.
     pub fn resume(mut self, session: SessionCredentials) -> Self {
         self.resume = Some(session);
+        self
+    }
+
+    /// Makes the client end in [`State::Expired`](super::State::Expired) when its session expires, instead of starting
+    /// a new session. All later calls then fail, as with ZooKeeper's Java client.
+    pub fn single_session(mut self) -> Self {
+        self.single_session = true;
         self
     }
 
@@ -189,8 +200,7 @@ impl ClientBuilder {
     /// Sets the ACL for znodes that are created without [`CreateOptions::acl`](super::CreateOptions::acl). The default
     /// is [`Acl::open`].
     ///
-    /// The ACL also applies in transactions and recipes, to all clones and chroots of the client, and to sessions
-    /// opened by [`Client::reopen`](super::Client::reopen).
+    /// The ACL also applies in transactions and recipes, and to all clones, chroots and sessions of the client.
     ///
     /// ```
     /// use menagerie_core::client::Client;
@@ -224,8 +234,8 @@ impl ClientBuilder {
 
     /// Sets a custom way to connect to the servers, in place of TCP.
     ///
-    /// [`Client::reopen`](super::Client::reopen) keeps the connector. Servers reached through it have no
-    /// [address](super::SessionStatus::server).
+    /// The connector is called on the [session thread](Self::dedicated_thread), so it must not block. Servers reached
+    /// through it have no [address](super::SessionStatus::server).
     ///
     /// ```
     /// use std::sync::Arc;
@@ -292,15 +302,16 @@ impl ClientBuilder {
         }
     }
 
-    /// Runs the session on a dedicated thread with its own runtime.
+    /// Sets whether sessions run on a dedicated thread, outside the application's runtime. On by default.
     ///
     /// The session then stays alive, and holders of locks are notified of its loss, even while the application's tasks
-    /// block their threads. By default the session runs in the runtime that created the client, where a task that runs
-    /// for a long time without an `await` can make it expire. On a single-threaded runtime such a task always stalls
-    /// the session. The cost is two extra thread switches per call.
+    /// block their threads. It follows that a process whose tasks hang keeps its session, and so its locks. The cost is
+    /// two extra thread switches per call. All clients that are created in one runtime share the thread, and their
+    /// sessions close when that runtime shuts down.
     ///
-    /// The session still closes when the runtime that created the client shuts down. A custom
-    /// [`connector`](Self::connector) is called on the dedicated thread.
+    /// With `false`, the client's tasks run in the runtime that created it, where a task that runs for a long time
+    /// without an `await` can make the session expire. Use that in tests that pause tokio's clock, and in load
+    /// generators whose clients need more than one core.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -309,14 +320,14 @@ impl ClientBuilder {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let server = Server::start().await?;
     /// # let hosts = server.connect_string();
-    /// let client = Client::builder().hosts(hosts).dedicated_thread().connect().await?;
+    /// let client = Client::connect(hosts).await?;
     /// std::thread::sleep(Duration::from_millis(10)); // or for longer than the session timeout
     /// assert!(client.state().is_connected());
     /// # Ok(())
     /// # }
     /// ```
-    pub fn dedicated_thread(mut self) -> Self {
-        self.dedicated_thread = true;
+    pub fn dedicated_thread(mut self, is_dedicated: bool) -> Self {
+        self.dedicated_thread = is_dedicated;
         self
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct CallMeta {
     /// The path as the application passed it, for error messages.
     pub(super) path: Box<str>,
     pub(super) write: bool,
+    /// Whether the handle that made the call moves to a new session after an expiry.
+    pub(super) follows_renewal: bool,
     pub(super) chroot: Chroot,
     /// The watch that the call sets, if any.
     pub(super) registration: Option<Box<WatchRegistration>>,
@@ -68,6 +70,10 @@ pub(super) struct SentOperations {
 
 impl CallMeta {
     pub(super) fn error(&self, cause: ErrorCause) -> Error {
+        let cause = match cause {
+            ErrorCause::SessionExpired if self.follows_renewal => ErrorCause::SessionReplaced,
+            cause => cause,
+        };
         let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || {
             self.chroot.to_server_path(&self.path)
         });
@@ -132,7 +138,7 @@ impl Call<CreatedNode> {
     /// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # let client = Client::builder().hosts(server.connect_string()).dedicated_thread(false).connect().await?;
     /// let create = client.create("/here", "", CreateMode::Ephemeral);
     /// create.withdraw(); // the session task has not sent it yet
     /// assert!(create.await.is_err_and(|error| !error.may_have_applied()));

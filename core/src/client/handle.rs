@@ -1,34 +1,42 @@
 //! The `Client` handle, which is cheap to clone and queues requests for the session task.
 
-use std::any::{Any, TypeId};
-use std::collections::HashMap;
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::call::{Call, CallMeta, ReplyDecoder};
 use super::chroot::Chroot;
 use super::error::ErrorCause;
 use super::net::connect_string;
+use super::net::connector::ServerConnector;
 use super::session::request::{QueuedRequest, SessionCommand, SpecialRequestKind, WatchId, WatchKind, WatchRequest};
-use super::settings::ReopenSettings;
+use super::task::chain::SessionChain;
 use super::task::chroot_state::ChrootStatus;
 use super::task::completion::CallCompletion;
 use super::task::event_queue::WatchEventQueue;
 use super::task::executor::SessionExecutor;
-use super::task::published::PublishedStatus;
-use super::task::shared::{CommandSender, SharedSessionState};
+use super::task::extensions::Extensions;
+use super::task::shared::SharedSessionState;
 use super::task::trace::RequestTrace;
 use super::watch::WatchRegistration;
 use super::{Error, SessionCredentials, State, StateWatch};
 use crate::wire::jute::Encode;
 use crate::wire::{Acl, OpCode, Zxid, path};
 
-/// A client session with a ZooKeeper ensemble.
+/// How long work from [`Client::spawn`] may continue after the client has ended, to report that to its readers.
+const SPAWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// A client of a ZooKeeper ensemble. One client can serve a process for its whole life.
 ///
-/// Clones share the session, as do handles returned by [`Client::chroot`]. Dropping the last handle closes the session
-/// in the background; [`Client::close`] closes it and waits. The session is tied to the tokio runtime that created it.
-/// When that runtime shuts down, the client sends a close request if it can do so without waiting.
+/// When its session expires, the client starts a new one with the same hosts and credentials. Each call goes to the
+/// session that is current when the call is made, and is never moved to another: a call that is still queued at the
+/// expiry fails with [`Error::is_session_expired`]. Ephemeral znodes and watches end with their session.
+/// [`Client::states`] reports each expiry, and [`Client::bind_session`] keeps a series of calls in one session.
+///
+/// Clones share the client, as do handles returned by [`Client::chroot`]. Dropping the last handle closes the client in
+/// the background; [`Client::close`] closes it and waits. The client is tied to the tokio runtime that created it. When
+/// that runtime shuts down, the client sends a close request if it can do so without waiting.
 ///
 /// Every operation queues its request when it is *called*, not when it is awaited. Requests are sent and executed in
 /// call order, and stay queued while there is no connection. When the connection is lost, requests that were already
@@ -37,56 +45,108 @@ use crate::wire::{Acl, OpCode, Zxid, path};
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(super) inner: Arc<ClientInner>,
+    /// The session that this handle is bound to. `None` if it uses whichever session is current.
+    pub(super) bound: Option<Arc<SharedSessionState>>,
     pub(super) chroot: Chroot,
 }
 
-/// State shared by all clones of a client. Dropping it closes the session.
+/// State shared by all handles of a client. Dropping it closes the client.
 #[derive(Debug)]
 pub(super) struct ClientInner {
-    pub(super) shared: Arc<SharedSessionState>,
-    pub(super) commands: CommandSender,
+    pub(super) chain: Arc<SessionChain>,
     pub(super) defaults: RequestDefaults,
-    /// Runs the session's tasks.
-    pub(super) executor: SessionExecutor,
-    /// Settings that `reopen` uses for a new session.
-    pub(super) settings: ReopenSettings,
+    pub(super) connector: ServerConnector,
     /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
-    extensions: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
+    executor: SessionExecutor,
+    extensions: Extensions,
     watch_serial: AtomicU64,
 }
 
-/// Per-session defaults and limits for requests.
+/// A client's defaults and limits for requests.
 #[derive(Debug)]
 pub(super) struct RequestDefaults {
     pub(super) max_request_bytes: usize,
     /// Default ACL for new znodes.
     pub(super) acl: Vec<Acl>,
+    /// Whether a request that failed because of an expiry can be retried in a new session.
+    pub(super) renews_sessions: bool,
 }
 
 impl Client {
     pub(super) fn new(
-        shared: Arc<SharedSessionState>,
-        commands: CommandSender,
+        chain: Arc<SessionChain>,
         chroot: Chroot,
         defaults: RequestDefaults,
         executor: SessionExecutor,
-        settings: ReopenSettings,
+        connector: ServerConnector,
     ) -> Self {
         let inner = ClientInner {
-            shared,
-            commands,
+            chain,
             defaults,
-            executor,
-            settings,
+            connector,
             chroot_status: chroot.path().map(|path| Arc::new(ChrootStatus::new(path.to_owned()))),
-            extensions: Mutex::default(),
+            executor,
+            extensions: Extensions::default(),
             watch_serial: AtomicU64::new(0),
         };
-        Client { inner: Arc::new(inner), chroot }
+        Client { inner: Arc::new(inner), bound: None, chroot }
     }
 
-    /// Returns a handle to the same session whose paths are relative to `path`.
+    /// Returns a handle that is bound to the current session. On a bound handle, returns a clone.
+    ///
+    /// A bound handle never moves to a new session. After an expiry its state stays [`State::Expired`] and all its
+    /// calls fail. Use one for calls that depend on an ephemeral znode, and pass one to a recipe that must stop when
+    /// the session ends. Like any handle, it keeps the client open.
+    ///
+    /// ```
+    /// # use menagerie_core::client::{Client, Error, Version};
+    /// # use menagerie_core::wire::CreateMode;
+    /// # async fn example(client: Client) -> Result<(), Error> {
+    /// let session = client.bind_session();
+    /// session.create("/master", "", CreateMode::Ephemeral).await?;
+    /// session.set_data("/plan", "new", Version::Any).await?; // fails if `/master` has expired
+    /// # Ok(()) }
+    /// ```
+    pub fn bind_session(&self) -> Client {
+        self.with_binding(Some(self.shared().into_owned()))
+    }
+
+    /// Returns a handle that is bound to the client's newest session, even if this handle is bound to an older one.
+    ///
+    /// Does not wait for that session to be established; calls are queued until it is. After any error or state that
+    /// reports an expiry, the result is a later session.
+    ///
+    /// # Errors
+    /// Fails if the client has ended: it was closed, authentication failed, or its
+    /// [single session](super::ClientBuilder::single_session) has expired.
+    pub fn current_session(&self) -> Result<Client, Error> {
+        Ok(self.with_binding(Some(self.inner.chain.usable().map_err(Error::new)?)))
+    }
+
+    /// Returns a handle with the same chroot that uses whichever session is current, like the one from `connect`.
+    pub fn unbound(&self) -> Client {
+        self.with_binding(None)
+    }
+
+    /// Returns `true` if this handle is [bound](Client::bind_session) to one session.
+    pub fn is_bound(&self) -> bool {
+        self.bound.is_some()
+    }
+
+    /// Returns `true` if no call through this handle can succeed any more.
+    ///
+    /// That is so once the client is closed or its authentication has failed. An expiry ends only
+    /// [bound](Client::bind_session) handles and [single-session](super::ClientBuilder::single_session) clients.
+    pub fn has_ended(&self) -> bool {
+        self.state().is_session_over()
+    }
+
+    fn with_binding(&self, bound: Option<Arc<SharedSessionState>>) -> Client {
+        Client { inner: Arc::clone(&self.inner), bound, chroot: self.chroot.clone() }
+    }
+
+    /// Returns a handle whose paths are relative to `path`. It is bound to a session if this handle is.
     ///
     /// Chroots can be nested. The znode at `path` does not have to exist, but creating znodes under it fails until it
     /// does.
@@ -94,13 +154,13 @@ impl Client {
     /// # Errors
     /// Fails if `path` is not a valid path.
     pub fn chroot(&self, path: &str) -> Result<Client, Error> {
-        Ok(Client { inner: Arc::clone(&self.inner), chroot: self.chroot.nested(path)? })
+        Ok(Client { chroot: self.chroot.nested(path)?, ..self.clone() })
     }
 
-    /// Returns a handle to the same session without any chroot. Use it for ensemble-wide znodes such as the
+    /// Returns a handle like this one without any chroot. Use it for ensemble-wide znodes such as the
     /// configuration and quotas.
     pub fn whole_tree(&self) -> Client {
-        Client { inner: Arc::clone(&self.inner), chroot: Chroot::root() }
+        Client { chroot: Chroot::root(), ..self.clone() }
     }
 
     /// Returns `path` with this handle's chroot prepended, which is the path that the server sees.
@@ -117,19 +177,22 @@ impl Client {
         self.chroot.to_server_path(path).into_owned()
     }
 
-    /// Returns the current session state.
+    /// Returns the state of this handle's session.
+    ///
+    /// An unbound handle moves to the new session at once, so an expiry shows here as [`State::Connecting`]. Use
+    /// [`Client::states`] to observe expiries.
     pub fn state(&self) -> State {
-        *self.inner.shared.state.borrow()
+        self.bound.as_ref().map_or_else(|| self.inner.chain.current_state(), |session| session.state.get())
     }
 
-    /// Subscribes to changes of the session state.
+    /// Subscribes to changes of the state, including every expiry from now on.
     pub fn states(&self) -> StateWatch {
-        StateWatch::new(self.inner.shared.state.subscribe())
+        self.bound.as_ref().map_or(&self.inner.chain.state, |session| &session.state).subscribe()
     }
 
     /// Returns the credentials needed to resume the session elsewhere, or `None` until a new session is established.
     pub fn session(&self) -> Option<SessionCredentials> {
-        self.published().session.credentials
+        self.shared().published().session.credentials
     }
 
     /// Returns the session ID, or 0 until a new session is established. It is the owner in the
@@ -140,12 +203,12 @@ impl Client {
 
     /// Returns the negotiated session timeout, or the requested one before a session is established.
     pub fn negotiated_timeout(&self) -> Duration {
-        self.published().session.timeout
+        self.shared().published().session.timeout
     }
 
     /// Returns the highest zxid seen in a reply.
     pub fn last_zxid(&self) -> Zxid {
-        self.published().session.last_zxid
+        self.shared().published().session.last_zxid
     }
 
     /// Returns the time until which the session is known to be valid: the send time of the last acknowledged request
@@ -153,7 +216,8 @@ impl Client {
     ///
     /// After that time the session may have expired, and another client may own any resource that its ephemeral znodes
     /// protected, even while [`Client::state`] is still [`State::Suspended`]. Returns `None` before a session is
-    /// established and after it has ended.
+    /// established and after it has ended. An unbound handle reports on its newest session, so ask the
+    /// [bound](Client::bind_session) handle that created the znodes.
     ///
     /// A standalone server keeps the session at least until this time. An ensemble can expire it earlier in one case. A
     /// server that is partitioned from the leader keeps answering pings until it notices, for up to `syncLimit` ×
@@ -167,11 +231,14 @@ impl Client {
     /// Replies from a read-only server ([`State::ConnectedReadOnly`]) do not extend this time, because that server
     /// cannot know whether the quorum has expired the session.
     pub fn valid_until(&self) -> Option<Instant> {
-        self.published().valid_until.and_then(|until| self.inner.shared.clock.instant(until))
+        self.shared().published().valid_until.and_then(|until| self.inner.chain.clock.instant(until))
     }
 
-    /// Closes the session and waits for the server to confirm, at which point the session's ephemeral znodes are
+    /// Closes the client and waits for the server to confirm, at which point the session's ephemeral znodes are
     /// deleted.
+    ///
+    /// This ends all handles of the client and everything that uses them. It closes the current session even if this
+    /// handle is bound to an earlier one, and no new session follows.
     ///
     /// Earlier calls complete first, and later calls fail with [`Error::is_closed`]. Closing a closed client does
     /// nothing. Dropping the last clone of a client closes it in the same way.
@@ -185,10 +252,11 @@ impl Client {
     /// Dropping the future does not cancel the close.
     pub async fn close(&self) -> Result<(), Error> {
         let (completion, receiver) = CallCompletion::channel(self.trace(OpCode::CloseSession, ""));
-        if self.inner.commands.send(SessionCommand::Close(Some(completion))).is_err() {
-            return Ok(());
-        }
-        match receiver.await {
+        self.inner.chain.close(Some(completion));
+        let result = receiver.await;
+        // If the session expired before it saw the close, its successor is about to end.
+        self.inner.chain.state.subscribe().ended().await;
+        match result {
             Ok(Ok(_)) | Err(_) => Ok(()),
             Ok(Err(cause)) => Err(Error::for_call(cause, OpCode::CloseSession, "")),
         }
@@ -202,75 +270,95 @@ impl Client {
     ///
     /// # Errors
     /// Fails with [`Error::is_closed`] or [`Error::is_session_expired`] if the session has ended, is closing, or was
-    /// never established.
+    /// never established. If the session has expired, the client continues with its new session.
     ///
     /// # Cancel safety
     /// Dropping the future does not cancel the shutdown.
     pub async fn detach(&self) -> Result<SessionCredentials, Error> {
         let (completion, receiver) = CallCompletion::channel(self.trace(OpCode::CloseSession, ""));
-        if self.inner.commands.send(SessionCommand::Detach(Some(completion))).is_err() {
-            return Err(Error::new(self.end_cause()));
+        let shared = self.shared();
+        if shared.commands.send(SessionCommand::Detach(Some(completion))).is_err() {
+            return Err(Error::new(shared.end_cause()));
         }
         match receiver.await {
-            Ok(Ok(_)) => self.session().ok_or_else(|| Error::new(self.end_cause())),
+            Ok(Ok(_)) => shared.published().session.credentials.ok_or_else(|| Error::new(shared.end_cause())),
             Ok(Err(cause)) => Err(Error::new(cause)),
-            Err(_) => Err(Error::new(self.end_cause())),
+            Err(_) => Err(Error::new(shared.end_cause())),
         }
     }
 
     /// Replaces the list of servers, for example after a reconfiguration. The format is that of [`Client::connect`],
-    /// without a chroot.
+    /// without a chroot. Later sessions use the new list too.
     ///
     /// If all clients get the same list, they rebalance evenly with as few moves as possible. A client that moves first
     /// waits up to a third of the session timeout for its outstanding replies, so calls do not normally fail. It is
     /// then briefly [`State::Suspended`].
     ///
     /// # Errors
-    /// Fails without any change if the list is invalid or has a chroot, or if the session has ended.
+    /// Fails without any change if the list is invalid or has a chroot, or if this handle has ended.
     pub fn set_hosts(&self, hosts: impl AsRef<str>) -> Result<(), Error> {
-        let text = hosts.as_ref();
-        let (hosts, chroot) = connect_string::parse(text)?;
+        let (hosts, chroot) = connect_string::parse(hosts.as_ref())?;
         if chroot != Chroot::root() {
             return Err(Error::invalid("the new server list must not contain a chroot"));
         }
-        if self.state().is_final() || self.inner.commands.send(SessionCommand::SetHosts(hosts)).is_err() {
-            return Err(Error::new(self.end_cause()));
+        if self.has_ended() {
+            return Err(Error::new(self.shared().end_cause()));
         }
-        // Keep the chroot in the connect string that `reopen` uses.
-        let root = self.inner.chroot_status.as_ref().map(|root| root.path()).unwrap_or_default();
-        self.inner.settings.set_hosts(&format!("{}{root}", text.trim_end_matches('/')));
-        Ok(())
+        self.inner.chain.set_hosts(hosts).map_err(Error::new)
     }
 
-    /// Returns a weak handle, which does not keep the session open.
+    /// Returns a weak handle, which does not keep the client open. It is bound to a session if this handle is.
     pub fn downgrade(&self) -> WeakClient {
-        WeakClient { inner: Arc::downgrade(&self.inner), chroot: self.chroot.clone() }
+        let bound = self.bound.as_ref().map(Arc::downgrade);
+        WeakClient { inner: Arc::downgrade(&self.inner), bound, chroot: self.chroot.clone() }
     }
 
-    /// Returns the session's value of type `T`, creating it with `init` on first use.
+    /// Returns this session's value of type `T`, creating it with `init` on first use.
     ///
-    /// All clones and chroots share the value, and it is dropped with the last of them. Store a [`WeakClient`] in it,
-    /// because a [`Client`] would keep the session open forever. `init` must not call `extension`.
+    /// All handles share the value while they use the same session, and a new session starts without it. It is dropped
+    /// once the session has ended and no handle refers to it. Store a [`WeakClient`] in it, because a [`Client`] would
+    /// keep the client open forever. `init` must not call `extension`.
     pub fn extension<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
-        let mut extensions = self.inner.extensions.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(value) = extensions.get(&TypeId::of::<T>()).cloned().and_then(|value| value.downcast().ok()) {
-            return value;
-        }
-        let value = Arc::new(init());
-        extensions.insert(TypeId::of::<T>(), Arc::clone(&value) as Arc<dyn Any + Send + Sync>);
-        value
+        self.shared().extensions.get_or_init(init)
     }
 
-    /// Spawns `work` on the runtime of the session task. Can be called from any thread.
+    /// Like [`Client::extension`], but all sessions share the value. It is dropped with the client's last handle.
+    pub fn client_extension<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
+        self.inner.extensions.get_or_init(init)
+    }
+
+    /// Spawns background work that belongs to the client. Can be called from any thread.
     ///
-    /// Use it for background work that belongs to the session and must outlive the caller's runtime. If the session's
-    /// runtime has shut down, `work` is dropped.
+    /// With [dedicated threads](super::ClientBuilder::dedicated_thread), `work` runs even while the application's
+    /// runtime is blocked. It shares a thread with other such work, but cannot delay heartbeats.
+    ///
+    /// `work` is dropped if it is still running one second after the client has ended, or when the runtime that created
+    /// the client shuts down.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let ended = Arc::clone(&self.inner.chain.ended);
+        let grace_period = async move {
+            let _closed = ended.acquire().await;
+            tokio::time::sleep(SPAWN_GRACE_PERIOD).await;
+        };
+        self.inner.executor.spawn_background(async move {
+            tokio::select! {
+                biased;
+                () = work => {}
+                () = grace_period => {}
+            }
+        });
+    }
+
+    /// Like [`Client::spawn`], but runs `work` on the thread that sends heartbeats, where application code cannot delay
+    /// it. `work` must never block or call application code, and must end by itself once the client has ended.
+    #[doc(hidden)]
+    pub fn spawn_on_session_thread(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.inner.executor.spawn(work);
     }
 
-    pub(super) fn published(&self) -> PublishedStatus {
-        *self.inner.shared.published.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the session that this handle's next call goes to.
+    pub(super) fn shared(&self) -> Cow<'_, Arc<SharedSessionState>> {
+        self.bound.as_ref().map_or_else(|| Cow::Owned(self.inner.chain.current()), Cow::Borrowed)
     }
 }
 
@@ -314,6 +402,16 @@ impl Client {
         outgoing: OutgoingRequest<'_, R>,
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
+        self.submit_to(&self.shared(), outgoing, decode_reply)
+    }
+
+    /// Queues a request in the given session.
+    pub(super) fn submit_to<T, R: Encode>(
+        &self,
+        session: &SharedSessionState,
+        outgoing: OutgoingRequest<'_, R>,
+        decode_reply: ReplyDecoder<T>,
+    ) -> Call<T> {
         let OutgoingRequest { op, write, special, path, record, watch } = outgoing;
         let mut request = QueuedRequest::new(op, write, special, &record);
         let length = request.frame.len() - 4;
@@ -337,7 +435,7 @@ impl Client {
                 .with_chroot_status(chroot_status.clone().filter(is_chroot_check))
                 .with_withdrawn_flag(withdrawn.clone()),
         );
-        let registration = watch.map(|kind| Box::new(self.register(kind, path)));
+        let registration = watch.map(|kind| Box::new(self.register(session, kind, path)));
         request.watch = registration
             .as_ref()
             .map(|registration| WatchRequest { id: registration.id.clone(), watcher: Arc::clone(&registration.queue) });
@@ -345,15 +443,16 @@ impl Client {
             op,
             path: path.into(),
             write,
+            follows_renewal: self.bound.is_none() && self.inner.defaults.renews_sessions,
             chroot: self.chroot.clone(),
             registration,
             chroot_status,
             multi_ops: None,
             withdrawn,
         };
-        match self.inner.commands.send(SessionCommand::Submit(request)) {
+        match session.commands.send(SessionCommand::Submit(request)) {
             Ok(()) => Call::waiting(meta, receiver, decode_reply),
-            Err(_session_ended) => Call::failed(meta.error(self.end_cause())),
+            Err(_session_ended) => Call::failed(meta.error(session.end_cause())),
         }
     }
 
@@ -366,14 +465,14 @@ impl Client {
         }
     }
 
-    fn register(&self, kind: WatchKind, path: &str) -> WatchRegistration {
+    fn register(&self, session: &SharedSessionState, kind: WatchKind, path: &str) -> WatchRegistration {
         let one_shot = !matches!(kind, WatchKind::Persistent | WatchKind::PersistentRecursive);
         let serial = self.inner.watch_serial.fetch_add(1, Ordering::Relaxed);
         WatchRegistration {
             queue: Arc::new(WatchEventQueue::new(one_shot)),
             id: WatchId { path: self.chroot.to_server_path(path).into(), kind, serial },
             chroot: self.chroot.clone(),
-            commands: self.inner.commands.clone(),
+            commands: session.commands.clone(),
         }
     }
 
@@ -381,29 +480,32 @@ impl Client {
         let server_path = || if path.is_empty() { "".into() } else { self.chroot.to_server_path(path) };
         RequestTrace::begin(op, || self.session_id(), server_path)
     }
-
-    fn end_cause(&self) -> ErrorCause {
-        ErrorCause::from_final_state(self.state())
-    }
 }
 
 impl Drop for ClientInner {
     fn drop(&mut self) {
-        // Sending fails only if the session has already ended.
-        let _session_ended = self.commands.send(SessionCommand::Close(None));
+        self.chain.close(None);
     }
 }
 
-/// A client handle that does not keep the session open.
+/// A client handle that does not keep the client open.
 #[derive(Debug, Clone)]
 pub struct WeakClient {
     inner: Weak<ClientInner>,
+    /// Weak too, because the session's extensions store such handles.
+    bound: Option<Weak<SharedSessionState>>,
     chroot: Chroot,
 }
 
 impl WeakClient {
-    /// Returns the client, or `None` if its last clone was dropped.
+    /// Returns the handle, or `None` if the client's last handle was dropped.
+    ///
+    /// For a bound handle, also returns `None` once its session has been replaced and no other handle is bound to it.
     pub fn upgrade(&self) -> Option<Client> {
-        Some(Client { inner: self.inner.upgrade()?, chroot: self.chroot.clone() })
+        let bound = match &self.bound {
+            Some(session) => Some(session.upgrade()?),
+            None => None,
+        };
+        Some(Client { inner: self.inner.upgrade()?, bound, chroot: self.chroot.clone() })
     }
 }

@@ -15,8 +15,8 @@
 //! # }
 //! ```
 //!
-//! One task owns each session. Handles queue requests for it, the task performs the I/O, and callers decode their own
-//! replies:
+//! One task owns a client's sessions, one after another. Handles queue requests for it, the task performs the I/O, and
+//! callers decode their own replies:
 //!
 //! ```text
 //!  Client (clones) --- commands: unbounded, in call order ---> SessionDriver   task that owns the stream

@@ -1,42 +1,36 @@
-//! Settings retained for reopening a session.
+//! The settings from which a client starts each of its sessions.
 
-use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use super::ClientBuilder;
-use crate::wire::Secret;
+use super::net::hosts::HostList;
+use super::session::SessionConfig;
+use crate::wire::{HostPort, Secret, Zxid};
 
-/// The builder that opened a session, updated with later host and credential changes.
-pub(super) struct ReopenSettings(Mutex<ClientBuilder>);
-
-impl ReopenSettings {
-    pub(super) fn new(builder: ClientBuilder) -> Self {
-        ReopenSettings(Mutex::new(builder))
-    }
-
-    /// Replaces the connect string that a reopened session uses.
-    pub(super) fn set_hosts(&self, hosts: &str) {
-        self.change(|builder| builder.hosts(hosts));
-    }
-
-    /// Adds credentials for a reopened session to send.
-    pub(super) fn add_auth(&self, scheme: &str, credentials: &Secret) {
-        self.change(|builder| builder.auth(scheme, credentials.clone()));
-    }
-
-    fn change(&self, change: impl FnOnce(ClientBuilder) -> ClientBuilder) {
-        let mut builder = self.builder();
-        *builder = change(builder.clone());
-    }
-
-    pub(super) fn builder(&self) -> MutexGuard<'_, ClientBuilder> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// The builder's settings, updated by `Client::set_hosts` and `Client::add_auth`.
+#[derive(Debug)]
+pub(super) struct SessionSettings {
+    pub(super) hosts: Vec<HostPort>,
+    pub(super) auths: Vec<(String, Secret)>,
+    pub(super) session_timeout: Duration,
+    pub(super) read_only: bool,
+    /// The RNG seed of the next session.
+    pub(super) seed: u64,
 }
 
-impl fmt::Debug for ReopenSettings {
-    /// Omits all fields, because they include credentials.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReopenSettings").finish_non_exhaustive()
+impl SessionSettings {
+    /// Returns the parameters for the next session.
+    pub(super) fn next_config(&mut self) -> SessionConfig {
+        let seed = self.seed;
+        self.seed = seed.wrapping_add(1);
+        SessionConfig {
+            hosts: HostList::new(self.hosts.clone(), seed),
+            session_timeout: self.session_timeout,
+            read_only: self.read_only,
+            resume: None,
+            auths: self.auths.clone(),
+            seed,
+            last_zxid: Zxid::ZERO,
+            delay: Duration::ZERO,
+        }
     }
 }

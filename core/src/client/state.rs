@@ -12,10 +12,14 @@ use crate::wire::proto::PASSWORD_LENGTH;
 /// Only a server can declare a session expired. A disconnected client stays [`State::Suspended`] until it reaches a
 /// server, however long that takes. Use [`Client::valid_until`](super::Client::valid_until) to stop acting as a lock
 /// holder or leader in time.
+///
+/// After `Expired`, the client starts a new session, and its state continues with `Connecting` and `Connected`. Only a
+/// [bound](super::Client::bind_session) handle and a [single-session](super::ClientBuilder::single_session) client stay
+/// `Expired`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// Connecting for the first time.
+    /// Establishing a session: the first one, or a new one after an expiry.
     Connecting,
     /// Connected to a read-write server.
     Connected,
@@ -25,11 +29,11 @@ pub enum State {
     /// The connection was lost and the client is reconnecting. The session, its ephemeral znodes and its watches may
     /// still exist.
     Suspended,
-    /// A server reported that the session has expired. Final.
+    /// A server reported that the session has expired. Its ephemeral znodes and watches are gone.
     Expired,
-    /// The client was closed or detached, or its runtime shut down. Final.
+    /// The client was closed or detached, or its runtime shut down. No state follows.
     Closed,
-    /// Authentication failed. Final.
+    /// Authentication failed. No state follows.
     AuthFailed,
 }
 
@@ -39,47 +43,139 @@ impl State {
         matches!(self, State::Connected | State::ConnectedReadOnly)
     }
 
-    /// Returns `true` if no other state can follow.
-    pub const fn is_final(self) -> bool {
+    /// Returns `true` if the session has ended. After an expiry the client may continue with a new one; see
+    /// [`Client::has_ended`](super::Client::has_ended).
+    pub const fn is_session_over(self) -> bool {
         matches!(self, State::Expired | State::Closed | State::AuthFailed)
     }
 }
 
-/// A subscription to a session's [`State`]. Short-lived states may be skipped, but the latest state is always observed.
+/// A subscription to the [`State`] of a client handle.
+///
+/// A slow reader may skip short-lived states, but it receives [`State::Expired`] once for every session that has
+/// expired, and then the latest state.
+///
+/// ```
+/// # use menagerie_core::client::{Client, State};
+/// # async fn example(client: Client) {
+/// let mut states = client.states();
+/// while let Some(state) = states.next().await {
+///     if state == State::Expired {
+///         println!("the session has ended, and a new one follows");
+///     }
+/// }
+/// println!("the client has ended");
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct StateWatch {
-    receiver: watch::Receiver<State>,
+    receiver: watch::Receiver<PublishedState>,
+    /// The `changes` count of the last state that this subscription has returned.
+    changes: u64,
+    /// The number of renewals that this subscription has returned or skipped.
+    renewals: u64,
 }
 
 impl StateWatch {
-    pub(super) fn new(receiver: watch::Receiver<State>) -> Self {
-        StateWatch { receiver }
-    }
-
     /// Returns the current state.
     pub fn current(&self) -> State {
-        *self.receiver.borrow()
+        self.receiver.borrow().state
     }
 
-    /// Waits for the state to change and returns the new state.
-    ///
-    /// After a final state, every call returns that state immediately, so loops must exit on [`State::is_final`].
+    /// Waits for the next state. Returns `None` after the state in which the handle has
+    /// [ended](super::Client::has_ended).
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn changed(&mut self) -> State {
-        // An error means that the session task has ended. The channel still holds its last state.
-        let _ended = self.receiver.changed().await;
-        *self.receiver.borrow_and_update()
+    pub async fn next(&mut self) -> Option<State> {
+        loop {
+            let latest = *self.receiver.borrow_and_update();
+            if self.renewals < latest.renewals {
+                self.renewals += 1;
+                return Some(State::Expired);
+            }
+            if self.changes < latest.changes {
+                self.changes = latest.changes;
+                return Some(latest.state);
+            }
+            if latest.state.is_session_over() {
+                return None;
+            }
+            self.receiver.changed().await.ok()?;
+        }
     }
 
-    /// Waits until the state satisfies `wanted` or is final, and returns it. Checks the current state first.
+    /// Waits until the state satisfies `wanted` or the handle has [ended](super::Client::has_ended), and returns the
+    /// state.
+    ///
+    /// Checks any expiry that this subscription has not returned yet, and then the current state. States that do not
+    /// satisfy `wanted` are skipped, including expiries.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(State) -> bool) -> State {
-        let mut state = *self.receiver.borrow_and_update();
-        while !wanted(state) && !state.is_final() {
-            state = self.changed().await;
+        loop {
+            let latest = *self.receiver.borrow_and_update();
+            if self.renewals < latest.renewals && wanted(State::Expired) {
+                self.renewals += 1;
+                return State::Expired;
+            }
+            (self.changes, self.renewals) = (latest.changes, latest.renewals);
+            if wanted(latest.state) || latest.state.is_session_over() {
+                return latest.state;
+            }
+            if self.receiver.changed().await.is_err() {
+                return State::Closed;
+            }
         }
-        state
+    }
+
+    /// Waits until the handle has [ended](super::Client::has_ended), and returns its last state.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn ended(&mut self) -> State {
+        self.wait_for(|_| false).await
+    }
+}
+
+/// Publishes states to any number of [`StateWatch`] subscriptions.
+#[derive(Debug)]
+pub(crate) struct StateSender(watch::Sender<PublishedState>);
+
+/// The latest state, and counters that let a slow reader catch up in constant memory.
+#[derive(Debug, Clone, Copy)]
+struct PublishedState {
+    /// If the session is over in this state, no other state follows. A renewed expiry only counts in `renewals`.
+    state: State,
+    changes: u64,
+    renewals: u64,
+}
+
+impl StateSender {
+    pub(crate) fn new() -> Self {
+        StateSender(watch::Sender::new(PublishedState { state: State::Connecting, changes: 0, renewals: 0 }))
+    }
+
+    pub(crate) fn get(&self) -> State {
+        self.0.borrow().state
+    }
+
+    pub(crate) fn set(&self, state: State) {
+        self.0.send_modify(|latest| *latest = PublishedState { state, changes: latest.changes + 1, ..*latest });
+    }
+
+    /// Publishes that the session has expired and a new one is connecting.
+    pub(crate) fn report_renewal(&self) {
+        self.0.send_modify(|PublishedState { state, changes, renewals }| {
+            (*state, *changes, *renewals) = (State::Connecting, *changes + 1, *renewals + 1);
+        });
+    }
+
+    pub(crate) fn subscribe(&self) -> StateWatch {
+        let receiver = self.0.subscribe();
+        let PublishedState { changes, renewals, .. } = *receiver.borrow();
+        StateWatch { receiver, changes, renewals }
     }
 }
 
@@ -108,16 +204,32 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_final_state_is_returned_for_ever() {
-        let (sender, receiver) = watch::channel(State::Connecting);
-        let mut states = StateWatch::new(receiver);
-        sender.send_replace(State::Connected);
-        assert_eq!(states.changed().await, State::Connected);
-        sender.send_replace(State::Expired);
-        drop(sender);
-        assert_eq!(states.changed().await, State::Expired);
-        assert_eq!(states.changed().await, State::Expired);
+    async fn subscription_ends_after_the_last_state() {
+        let sender = StateSender::new();
+        let mut states = sender.subscribe();
+        sender.set(State::Connected);
+        assert_eq!(states.next().await, Some(State::Connected));
+        sender.set(State::Expired);
+        assert_eq!((states.next().await, states.next().await), (Some(State::Expired), None));
         assert_eq!(states.wait_for(State::is_connected).await, State::Expired);
+    }
+
+    #[tokio::test]
+    async fn slow_reader_receives_every_expiry_and_then_the_new_session() {
+        let sender = StateSender::new();
+        let (mut states, mut waiter) = (sender.subscribe(), sender.subscribe());
+        for _ in 0..3 {
+            sender.report_renewal();
+            sender.set(State::Connected);
+        }
+        for expected in [State::Expired, State::Expired, State::Expired, State::Connected] {
+            assert_eq!(states.next().await, Some(expected));
+        }
+        assert_eq!(waiter.wait_for(State::is_session_over).await, State::Expired);
+        assert_eq!(waiter.wait_for(State::is_connected).await, State::Connected);
+        sender.set(State::Closed);
+        assert_eq!((states.next().await, states.next().await), (Some(State::Closed), None));
+        assert_eq!(waiter.ended().await, State::Closed);
     }
 
     #[test]

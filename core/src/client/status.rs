@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::net::connect_string;
 use super::task::published::PublishedStatus;
 use super::{Client, ConnectFailure, HostFailure, State, UnavailableReason, WaitLabelGuard};
 use crate::wire::Zxid;
@@ -45,7 +44,7 @@ impl Client {
     ///
     /// Calls that the task has not received yet are not counted.
     pub fn status(&self) -> SessionStatus {
-        let PublishedStatus { session, server, .. } = self.published();
+        let PublishedStatus { session, server, .. } = self.shared().published();
         let state = self.state();
         SessionStatus {
             state,
@@ -82,10 +81,11 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub fn unavailable_reason(&self) -> Option<UnavailableReason> {
-        let published = self.published();
-        match self.state() {
+        let (state, shared) = (self.state(), self.shared());
+        let published = shared.published();
+        match state {
             State::Expired => Some(UnavailableReason::Expired { is_early: published.session.expired_early }),
-            state if state.is_final() => None,
+            state if state.is_session_over() => None,
             state if state.is_connected() => self
                 .inner
                 .chroot_status
@@ -93,7 +93,7 @@ impl Client {
                 .filter(|chroot| chroot.is_missing())
                 .map(|chroot| chroot.unavailable_reason()),
             _ => {
-                let hosts = self.inner.shared.failures.borrow().clone();
+                let hosts = shared.failures.borrow().clone();
                 Some(UnavailableReason::NoServer { since: published.disconnected_since, hosts })
             }
         }
@@ -103,7 +103,7 @@ impl Client {
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
     pub fn label_wait(&self, label: impl Into<String>) -> WaitLabelGuard {
-        WaitLabelGuard::register(&self.inner.shared.wait_labels, label.into())
+        WaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
     }
 }
 
@@ -111,13 +111,13 @@ impl Client {
     /// Waits until the latest attempt at every host was refused or failed to resolve.
     #[doc(hidden)]
     pub async fn all_hosts_refused(&self) -> UnavailableReason {
-        let hosts = connect_string::parse(&self.inner.settings.builder().hosts).map(|(hosts, _)| hosts);
-        let hosts: BTreeSet<String> = hosts.unwrap_or_default().iter().map(ToString::to_string).collect();
-        let mut failures = self.inner.shared.failures.subscribe();
+        let hosts: BTreeSet<String> = self.inner.chain.hosts().iter().map(ToString::to_string).collect();
+        let shared = self.shared();
+        let mut failures = shared.failures.subscribe();
         let result = failures.wait_for(|known| known.len() >= hosts.len() && known.iter().all(is_refusal)).await;
         match result.map(|hosts| hosts.clone()) {
-            Ok(hosts) => UnavailableReason::NoServer { since: self.published().disconnected_since, hosts },
-            // Unreachable, because the client holds the sender.
+            Ok(hosts) => UnavailableReason::NoServer { since: shared.published().disconnected_since, hosts },
+            // Unreachable, because `shared` holds the sender.
             Err(_) => std::future::pending().await,
         }
     }

@@ -1,5 +1,6 @@
 //! Tests of the client against scripted and embedded servers.
 
+pub(crate) mod renewal;
 pub(crate) mod servers;
 pub(crate) mod session;
 pub(crate) mod spans;

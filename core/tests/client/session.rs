@@ -54,6 +54,7 @@ async fn connection_loss_before_the_reply_leaves_a_write_outcome_unknown() {
 async fn session_expiry_reaches_calls_watches_and_state_streams() {
     let server = ScriptedServer::start().await;
     let (client, mut connection) = server.connect().await;
+    let client = client.bind_session();
     let mut states = client.states();
     assert_eq!(states.current(), State::Connected);
     let call = client.exists_and_watch("/a");
@@ -62,13 +63,13 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
     let (stat, watch) = call.await.unwrap();
     assert_eq!(stat, None);
     drop(connection);
-    assert_eq!(states.changed().await, State::Suspended);
+    assert_eq!(states.next().await, Some(State::Suspended));
     assert!(client.valid_until().is_some());
     let queued = client.get_data("/a");
     let (mut connection, connect_request) = server.accept().await;
     assert_eq!(connect_request.last_zxid_seen, Zxid(3));
     connection.grant(0).await;
-    assert_eq!(states.changed().await, State::Expired);
+    assert_eq!(states.next().await, Some(State::Expired));
     assert!(queued.await.unwrap_err().is_session_expired());
     assert!(client.get_data("/a").await.unwrap_err().is_session_expired());
     assert_eq!(watch.changed().await.kind, EventKind::SessionExpired);

@@ -92,7 +92,10 @@ async fn request_span_lasts_from_call_to_reply() {
     let recorder = SpanRecorder::default();
     let _default = set_subscriber(recorder.clone());
     let server = ScriptedServer::start().await;
-    let (client, mut connection) = server.connect().await;
+    // The subscriber is local to this thread, so the session must run on it too.
+    let builder = server.builder().dedicated_thread(false);
+    let (client, (mut connection, _)) = tokio::join!(builder.connect(), server.accept_session());
+    let client = client.unwrap();
     let app = client.chroot("/app").unwrap();
     let read = app.get_data("/a");
     let write = app.set_data("/b", "x", Version::Any);

@@ -78,8 +78,8 @@ async fn client_works_over_a_custom_connector() {
         BufferingConnector { server: server.address(), fails: AtomicUsize::new(2), attempts: Mutex::default() };
     let buffering = Arc::new(buffering);
     let connector = Arc::clone(&buffering) as Arc<dyn Connect>;
-    let client = Client::builder().hosts("one:1,two:2/app").connector(connector).wait_for_servers();
-    let client = client.connect().await.unwrap();
+    let builder = Client::builder().hosts("one:1,two:2/app").connector(connector).wait_for_servers();
+    let client = builder.clone().connect().await.unwrap();
     client.whole_tree().create("/app", "", CreateMode::Persistent).await.unwrap();
     let writes = (0..100).map(|_| client.create("/n-", vec![7; 10_000], CreateMode::EphemeralSequential));
     for write in writes.collect::<Vec<_>>() {
@@ -87,7 +87,7 @@ async fn client_works_over_a_custom_connector() {
     }
     assert_eq!(client.get_children("/").await.unwrap().len(), 100);
     assert_eq!(client.status().server, None, "a custom stream has no peer address");
-    let again = client.reopen().await.unwrap();
+    let again = builder.connect().await.unwrap();
     assert!(again.exists("/").await.unwrap().is_some());
     let attempts = buffering.attempts.lock().unwrap().clone();
     assert_eq!(attempts.len(), 4, "expected two failures and one connection per session: {attempts:?}");

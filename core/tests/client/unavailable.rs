@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use menagerie_core::client::{Client, Connect, ConnectFailure, ConnectFuture, Duplex, State, UnavailableReason};
+use menagerie_core::client::{
+    Client, ClientBuilder, Connect, ConnectFailure, ConnectFuture, Duplex, State, UnavailableReason,
+};
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
 use menagerie_core::wire::{HostPort, OpCode, Zxid};
@@ -68,8 +70,13 @@ impl FakeServers {
     }
 
     async fn client(self: &Arc<Self>, hosts: &str) -> Client {
+        self.builder(hosts).session_timeout(TIMEOUT).connect().await.unwrap()
+    }
+
+    /// Returns a builder for a client that runs in the test's runtime, and so on its paused clock.
+    fn builder(self: &Arc<Self>, hosts: &str) -> ClientBuilder {
         let connector = Arc::clone(self) as Arc<dyn Connect>;
-        Client::builder().hosts(hosts).session_timeout(TIMEOUT).seed(1).connector(connector).connect().await.unwrap()
+        Client::builder().hosts(hosts).seed(1).connector(connector).dedicated_thread(false)
     }
 }
 
@@ -119,11 +126,11 @@ fn warnings(lines: &LogCapture) -> Vec<String> {
     lines.take().into_iter().filter(|line| line.starts_with("WARN")).collect()
 }
 
-/// Returns a client that has seen the service's last zxid, together with its captured log.
+/// Returns a bound client that has seen the service's last zxid, together with its captured log.
 async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::subscriber::DefaultGuard) {
     let lines = LogCapture::default();
     let guard = set_subscriber(lines.clone());
-    let client = servers.client("one:1,two:2").await;
+    let client = servers.client("one:1,two:2").await.bind_session();
     client.exists("/a").await.unwrap();
     assert_eq!((client.unavailable_reason(), client.last_zxid()), (None, Zxid(0x57)));
     tokio::time::sleep(MARGIN).await;
@@ -178,12 +185,12 @@ async fn servers_behind_the_client_are_reported() {
         assert!(logged.len() == 1 && logged[0].contains(&older), "{logged:?}");
         assert!(logged[0].contains("last_seen_zxid=0x57"), "{logged:?}");
         assert!(client.unavailable_reason().unwrap().to_string().contains(&older));
-        let other = client.reopen().await.unwrap();
+        let other = servers.client("one:1").await;
         assert_eq!((other.session_id(), client.state()), (8, State::Suspended));
 
         // Once the servers' zxid has passed the client's, they report the unknown session as expired.
         servers.set_state(FakeServiceState { zxid: 0x60, session: 8, ..HEALTHY });
-        client.states().wait_for(State::is_final).await;
+        client.states().ended().await;
         assert!(
             matches!(client.unavailable_reason(), Some(UnavailableReason::Expired { is_early: false, .. })),
             "timeout had elapsed"
@@ -199,7 +206,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
     servers.set_state(FakeServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
-    assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
+    assert_eq!(client.states().ended().await, State::Expired);
     let logged = warnings(&lines);
     assert!(
         logged.len() == 1 && logged[0].contains("before its timeout") && logged[0].contains("lost their data"),
@@ -240,9 +247,8 @@ async fn missing_chroot_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {
     let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
-    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
     // A duplicate host must not delay the error.
-    let builder = Client::builder().hosts("one:1,two:2,two:2").connector(connector).seed(1);
+    let builder = servers.builder("one:1,two:2,two:2");
     let began = Instant::now();
     let error = builder.clone().connect().await.unwrap_err();
     assert!(began.elapsed() < MARGIN, "took {:?} of virtual time", began.elapsed());
@@ -263,20 +269,18 @@ async fn established_client_keeps_retrying_refused_connections() {
     let client = servers.client("one:1").await;
     servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
     let session = client.session().unwrap();
-    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
-    let resuming = Client::builder().hosts("one:1").connector(connector).resume(session).connect();
-    let (read, reopened, resumed, ()) = tokio::join!(client.exists("/"), client.reopen(), resuming, async {
+    let resuming = servers.builder("one:1").resume(session).connect();
+    let (read, resumed, ()) = tokio::join!(client.exists("/"), resuming, async {
         tokio::time::sleep(Duration::from_secs(5)).await;
         servers.set_state(HEALTHY);
     });
-    assert!(read.unwrap().is_some() && reopened.is_ok() && resumed.is_ok());
+    assert!(read.unwrap().is_some() && resumed.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
 async fn connect_timeout_and_close_errors_include_the_cause() {
     let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
-    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
-    let builder = Client::builder().hosts("one:1").connector(connector).wait_for_servers();
+    let builder = servers.builder("one:1").wait_for_servers();
     let error = builder.connect().await.unwrap_err();
     let text = "no session within the connect timeout: no server available: one:1: connection refused";
     assert_eq!(error.to_string(), text);

@@ -55,7 +55,12 @@ impl HealthyClient {
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(write_and_verify(builder.session_timeout(LONG_SESSION), session_mode, &name, &stopped))
+            runtime.block_on(write_and_verify(
+                builder.session_timeout(LONG_SESSION).single_session(),
+                session_mode,
+                &name,
+                &stopped,
+            ))
         });
         HealthyClient { stop, thread }
     }
@@ -95,7 +100,7 @@ async fn write_and_verify(
     name: &str,
     stop: &AtomicBool,
 ) -> TestResult<HealthyClientReport> {
-    let mut client = builder.connect().await?;
+    let mut client = builder.clone().connect().await?;
     let mut session = client.session_id();
     client.create(&format!("/{name}"), "", CreateMode::Persistent).await?;
     let mut report = HealthyClientReport::default();
@@ -104,7 +109,7 @@ async fn write_and_verify(
         let began = Instant::now();
         if session_mode == SessionReuse::PerWrite {
             client.close().await?;
-            client = client.reopen().await?;
+            client = builder.clone().connect().await?;
             session = client.session_id();
         }
         if report.writes < ZNODE_COUNT {

@@ -169,7 +169,7 @@ impl RecipeActor {
         match error {
             Error::Timeout { .. } => ScenarioFailure::Unknown(error.to_string()),
             // The error's source can be the connection loss that preceded the end of the session.
-            Error::Indeterminate { .. } if self.journal.is_simulated() || self.client.state().is_final() => {
+            Error::Indeterminate { .. } if self.journal.is_simulated() || self.client.has_ended() => {
                 ScenarioFailure::Unknown(error.to_string())
             }
             Error::Conflict { .. } if self.journal.is_simulated() => ScenarioFailure::Aborted(error.to_string()),

@@ -60,6 +60,14 @@ pub fn require<T>(result: Result<T, impl fmt::Display>) -> ScenarioResult<T> {
     result.map_err(|error| ScenarioFailure::Violation(error.to_string()))
 }
 
+/// Like [`require`], for a shutdown step, which may also time out during a long outage and still take effect.
+pub fn require_unless_timed_out<T>(result: Result<T, Error>) -> ScenarioResult<T> {
+    match result {
+        Err(error) if error.is_timeout() => Err(ScenarioFailure::Unknown(error.to_string())),
+        result => require(result),
+    }
+}
+
 /// Returns a violation with the formatted message unless the condition holds.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {

@@ -109,7 +109,7 @@ impl BarrierHandle {
     /// # Cancel safety
     /// If the future is dropped, the barrier may or may not have been raised.
     pub async fn raise(&self) -> Result<(), Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         loop {
             match client.create(&self.path, "", CreateMode::Persistent).await {
                 Err(error) if !error.is_node_exists() => {
@@ -130,7 +130,7 @@ impl BarrierHandle {
     /// # Cancel safety
     /// If the future is dropped, the barrier may or may not have been lifted.
     pub async fn lift(&self) -> Result<bool, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         let Some(czxid) = self.current_czxid(&client).await? else { return Ok(false) };
         let mut may_be_lifted = false;
         loop {

@@ -55,12 +55,13 @@ impl BarrierHoldBuilder {
     parents_and_timeout!();
 
     async fn hold(self) -> Result<BarrierGuard, Error> {
-        let client = ambient::resolve(self.client, &self.path).await?;
+        let client = ambient::select(self.client, &self.path).await?;
         let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
         let hold_options = HoldOptions::until_expiry("barrier");
-        let acquired =
-            ExclusiveClaim { client, path, payload, parents, counter_path: None }.acquire(hold_options).await?;
+        let acquired = ExclusiveClaim { client, path, payload, parents, counter_path: None }
+            .acquire_across_sessions(hold_options)
+            .await?;
         Ok(BarrierGuard { held: acquired.held })
     }
 }
@@ -73,7 +74,6 @@ impl IntoFuture for BarrierHoldBuilder {
     /// own znode.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.
     ///

@@ -45,7 +45,7 @@ impl BarrierWaitBuilder {
     }
 
     async fn wait(self) -> Result<(), Error> {
-        let client = ambient::resolve(self.client, &self.path).await?;
+        let client = ambient::select(self.client, &self.path).await?;
         // Sync first, so that this wait sees a barrier that any client raised before the call.
         until_answered(|| client.sync(&self.path)).await?;
         loop {
@@ -69,7 +69,6 @@ impl IntoFuture for BarrierWaitBuilder {
     /// Waits until the barrier is lifted.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.
     ///

@@ -97,7 +97,7 @@ impl<T: Send + Sync + 'static> IntoFuture for CacheBuilder<T> {
     /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let client = ambient::resolve(self.client, &self.path).await?;
+            let client = ambient::select(self.client, &self.path).await?;
             let scope = MirrorScope::new(&self.path, self.max_depth, self.filter);
             let scope = if self.has_root { scope } else { scope.without_root() };
             Ok(Cache { mirror: TreeMirror::start(&client, scope, self.decode) })

@@ -44,13 +44,17 @@ pub enum Error {
     Unsupported(#[source] client::Error),
     /// The session has expired, and every lock, permit and leadership that it held is gone.
     ///
-    /// Create a new client to continue. Recipes never restore exclusive access in a new session automatically.
+    /// The client continues in a new session, and so do recipe handles, streams and pending acquisitions. This error
+    /// comes from something that is tied to the old session: a guard, a ticket, or a recipe that was given a
+    /// [bound](client::Client::bind_session) or single-session client.
     #[error("the session has expired")]
     SessionExpired,
     /// The timeout elapsed before the operation completed.
     ///
     /// A timed-out acquisition leaves no znode behind, unless it was reclaiming a durable lock. A timed-out write, such
     /// as a queue put or a migration step, may have been applied.
+    ///
+    /// Shutdown steps also fail with this error once no server has responded for a session timeout.
     #[error("timed out after {after:?} waiting for {path}{}", reason_suffix(unavailable_reason.as_ref()))]
     Timeout {
         /// The path that was waited for.
@@ -188,7 +192,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns `true` if the session has ended, so that its client can no longer be used.
+    /// Returns `true` if the operation failed because its session expired or its client has ended.
     pub fn is_session_over(&self) -> bool {
         match self {
             Error::SessionExpired

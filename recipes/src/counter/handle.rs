@@ -10,6 +10,7 @@ use crate::common::error::Error;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 
 /// A distributed integer, stored in one znode, that any number of processes can update.
 ///
@@ -96,7 +97,7 @@ impl Counter {
     /// # Errors
     /// Returns [`Error::Malformed`] if the znode's data does not match the counter's layout.
     pub async fn get(&self) -> Result<i64, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         match self.register(&client).read().await? {
             Some((data, _)) => self.layout.decode(&self.path, &data),
             None => Ok(0),
@@ -145,7 +146,16 @@ impl Counter {
         description: &str,
         next: impl Fn(i64) -> Result<i64, R>,
     ) -> Result<Result<CounterUpdate, R>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, |session| self.update_in(session, description, &next)).await
+    }
+
+    async fn update_in<R>(
+        &self,
+        client: Client,
+        description: &str,
+        next: impl Fn(i64) -> Result<i64, R>,
+    ) -> Result<Result<CounterUpdate, R>, Error> {
         let mut register = self.register(&client);
         let mut current = register.read().await?;
         loop {

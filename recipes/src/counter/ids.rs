@@ -50,8 +50,7 @@ impl IdAllocator {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the chunk size is 0.
-    /// - The errors of [`Counter::add`], except that a reservation with an unknown outcome is skipped and retried as
-    ///   long as the session is alive.
+    /// - The errors of [`Counter::add`], except that a reservation with an unknown outcome is skipped and retried.
     pub async fn next(&self) -> Result<i64, Error> {
         if self.chunk == 0 {
             return Err(Error::Invalid("the ID chunk size must be at least 1".to_owned()));
@@ -69,7 +68,7 @@ impl IdAllocator {
         loop {
             match self.counter.add(i64::from(self.chunk)).await {
                 Ok(applied) => return Ok((applied.pre, applied.post)),
-                Err(error @ Error::Indeterminate { .. }) if !error.is_session_over() => {
+                Err(error @ Error::Indeterminate { .. }) => {
                     debug!(%error, "outcome of ID reservation unknown; skipping the chunk");
                 }
                 Err(error) => return Err(error),

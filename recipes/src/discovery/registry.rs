@@ -103,7 +103,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
             other => return Err(Error::Invalid(format!("cannot register an instance of type {other:?}"))),
         };
         let path = path::join(&path::join(&self.base, &instance.name), &instance.id);
-        let client = ambient::resolve(self.client.clone(), &path).await?;
+        let client = ambient::select(self.client.clone(), &path).await?;
         let data = encode(&path, &instance)?;
         let spec = NodeSpec {
             client,
@@ -165,6 +165,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// # Errors
     /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
     /// - [`Error::Payload`] if the instance cannot be serialized.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     /// - The error that ended the registration, such as [`Error::Client`] if the client was closed.
     ///
     /// # Cancel safety
@@ -198,7 +199,8 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// Unregisters the instance and waits until its znode is deleted.
     ///
     /// # Errors
-    /// Returns [`Error::Client`] if the server rejects the deletion.
+    /// - [`Error::Client`] if the server rejects the deletion.
+    /// - [`Error::Timeout`] if the instance is permanent and no server has responded for a session timeout.
     pub async fn unregister(self) -> Result<(), Error> {
         self.node.remove().await
     }

@@ -203,7 +203,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
     async fn open(self) -> Result<ServiceResolver<T>, Error> {
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
-        let client = ambient::resolve(self.client, &root).await?;
+        let client = ambient::select(self.client, &root).await?;
         let scope = MirrorScope::new(&root, 1, None).without_root();
         let mirror = TreeMirror::start(&client, scope, Arc::new(|bytes| Json.decode(bytes)));
         mirror.ready().await?;

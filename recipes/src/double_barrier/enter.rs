@@ -294,7 +294,8 @@ impl IntoFuture for DoubleBarrierBuilder {
     ///
     /// # Errors
     /// - [`Error::Timeout`] if the timeout elapses.
-    /// - [`Error::SessionExpired`] or [`Error::Lost`] as soon as this member's znode is known to be gone.
+    /// - [`Error::SessionExpired`] or [`Error::Lost`] as soon as this member's znode is known to be gone. The wait
+    ///   does not continue in a new session, because the barrier may have opened with this member in it.
     /// - [`Error::Client`] if the server rejects a request.
     /// - [`Error::Invalid`] if `n` is 0 or greater than 5,000.
     ///

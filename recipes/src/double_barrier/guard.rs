@@ -10,6 +10,7 @@ use super::state::{DoubleBarrierState, created_before};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::held::HeldResource;
+use crate::session::outage::OutageLimit;
 
 /// A guard that represents a member inside a double barrier.
 ///
@@ -47,6 +48,7 @@ impl DoubleBarrierGuard {
     ///
     /// # Errors
     /// - [`Error::SessionExpired`] if the session has expired. The member then counts as having left.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout.
     /// - [`Error::Client`] if the server rejects a request.
     ///
     /// # Cancel safety
@@ -55,10 +57,10 @@ impl DoubleBarrierGuard {
         let DoubleBarrierGuard { held, directory, opened } = self;
         let (client, path) = (held.client().clone(), held.path().to_owned());
         let span = debug_span!("double_barrier.leave", path);
-        LeavingBarrierMember { client, directory, path, opened, held: Some(held), others: None }
-            .wait_for_all()
-            .instrument(span)
-            .await
+        let outage_limit = OutageLimit::new(&client);
+        let member =
+            LeavingBarrierMember { client, directory, path: path.clone(), opened, held: Some(held), others: None };
+        outage_limit.apply(&path, member.wait_for_all()).instrument(span).await
     }
 }
 

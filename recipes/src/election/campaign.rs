@@ -3,12 +3,14 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use menagerie_core::client::Client;
 use tracing::Instrument;
 
 use super::LeadershipGuard;
 use super::candidate::{CandidateOptions, candidate_options};
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::with;
+use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
 
 /// A builder for one campaign. Await it to wait until this candidate is the leader.
@@ -47,13 +49,15 @@ impl CampaignBuilder {
     candidate_options!();
 
     async fn win(self) -> Result<LeadershipGuard, Error> {
-        let candidate = self.candidate;
-        let client = candidate.client().await?;
+        across_sessions(&self.candidate.client().await?, |session| self.win_in(session)).await
+    }
+
+    async fn win_in(&self, session: Client) -> Result<LeadershipGuard, Error> {
         loop {
-            let mut entry = candidate.enqueue(&client).await?;
+            let mut entry = self.candidate.enqueue(&session).await?;
             match entry.wait_turn().await {
                 Ok(()) => {
-                    let CandidateOptions { path, id, hold_options, .. } = candidate;
+                    let CandidateOptions { path, id, hold_options, .. } = self.candidate.clone();
                     return Ok(LeadershipGuard::new(entry.into_held(hold_options), path, id));
                 }
                 // Another client deleted this candidate's znode, or the whole election. Rejoin at the end of the queue.
@@ -68,10 +72,10 @@ impl IntoFuture for CampaignBuilder {
     type Output = Result<LeadershipGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Joins the wait queue and waits until this candidate is the leader.
+    /// Joins the wait queue and waits until this candidate is the leader. If the session expires first, joins the end
+    /// of the queue again in the new session.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.

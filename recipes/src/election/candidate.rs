@@ -64,9 +64,9 @@ impl CandidateOptions {
         CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
     }
 
-    /// Returns the client for the first campaign: the configured one, or else the ambient one.
+    /// Returns the configured client, or else the ambient one.
     pub(super) async fn client(&self) -> Result<Client, Error> {
-        ambient::resolve(self.client.clone(), &self.path).await
+        ambient::select(self.client.clone(), &self.path).await
     }
 
     /// Creates the `tracing` span that covers one campaign, from joining the queue until becoming leader.
@@ -76,7 +76,7 @@ impl CandidateOptions {
     }
 
     /// Joins the end of the wait queue. If `resume` is set, reuses this session's existing entry instead, if there is
-    /// one.
+    /// one. `client` must be bound to a session.
     pub(super) async fn enqueue(&self, client: &Client) -> Result<QueueEntry, Error> {
         let queue = WaitQueue {
             client: client.clone(),

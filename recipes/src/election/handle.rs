@@ -146,7 +146,6 @@ impl ElectionHandle {
     ///
     /// # Errors
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
-    /// - [`Error::SessionExpired`] if the session expires before the first read completes.
     /// - [`Error::Client`] if the server rejects a request.
     ///
     /// # Cancel safety
@@ -227,6 +226,6 @@ impl ElectionHandle {
     }
 
     async fn client(&self) -> Result<Client, Error> {
-        ambient::resolve(self.client.clone(), &self.path).await
+        ambient::select(self.client.clone(), &self.path).await
     }
 }

@@ -166,7 +166,7 @@ impl LeaderContext {
         self.epoch
     }
 
-    /// Returns the client whose session holds the leadership.
+    /// Returns a handle that is [bound](Client::bind_session) to the session that holds the leadership.
     pub fn client(&self) -> &Client {
         &self.client
     }

@@ -122,11 +122,6 @@ impl StateSource for LeaderStateSource {
         &self.client
     }
 
-    fn switch_session(&mut self, client: Client) {
-        self.client = client;
-        self.watches.clear();
-    }
-
     async fn read(&mut self) -> Result<Option<LeaderInfo>, Error> {
         loop {
             if let Some((watches, leader)) = self.try_read().await? {

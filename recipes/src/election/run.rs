@@ -15,7 +15,7 @@ use super::{LeaderContext, LeadershipGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::FencingToken;
-use crate::session::renewal::ensure_session;
+use crate::session::binding::next_session;
 
 /// A candidate's current role in an election.
 ///
@@ -190,9 +190,10 @@ where
     W: Future<Output = ControlFlow<R>>,
 {
     let Some(client) = shutdown.run_until_requested(candidate.client()).await else { return Ok(None) };
-    let mut client = client?;
+    let client = client?;
+    let mut session = client.bind_session();
     loop {
-        let ended = run_term(&candidate, &client, &mut work, &role, &shutdown).await;
+        let ended = run_term(&candidate, &session, &mut work, &role, &shutdown).await;
         role.send_replace(CandidateRole::Absent);
         candidate.resume = false;
         match ended {
@@ -200,8 +201,7 @@ where
             Ok(_) | Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_requested() => return Ok(None),
             Ok(ControlFlow::Continue(())) => {}
             Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
-                let Some(next) = shutdown.run_until_requested(ensure_session(&client)).await else { return Ok(None) };
-                client = next?;
+                session = next_session(&client)?;
             }
             Err(Error::Lost { loss, .. }) => debug!(%loss, "candidate znode lost; campaigning again"),
             Err(error) => return Err(error),

@@ -117,13 +117,12 @@ impl<T: 'static> GroupHandle<T> {
     /// Reads the group's members and keeps the list up to date. If the group znode does not exist, the list is empty.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] if the session expires before the first read completes.
-    /// - [`Error::Client`] if the server rejects a read.
+    /// [`Error::Client`] if the server rejects a read.
     ///
     /// # Cancel safety
     /// Dropping the future leaves no watch behind.
     pub async fn members(&self) -> Result<GroupWatcher<T>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         GroupWatcher::open(client, self.path.clone(), Arc::clone(&self.codec)).await
     }
 }

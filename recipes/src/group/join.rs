@@ -101,7 +101,7 @@ impl<T> GroupJoinBuilder<T> {
         let GroupJoinBuilder { path: directory, id, codec, payload, parents, on_conflict, .. } = self;
         let (path, mode) = (path::join(&directory, &id), CreateMode::Ephemeral);
         let data = payload.map_err(|source| Error::payload(&path, source))?;
-        let client = ambient::resolve(self.client, &directory).await?;
+        let client = ambient::select(self.client, &directory).await?;
         let mut node = NodeKeeper::start(NodeSpec { client, path, mode, ttl: None, data, parents, on_conflict });
         node.wait_until_created().await?;
         Ok(GroupMemberGuard { id, node, codec })
@@ -174,6 +174,7 @@ impl<T> GroupMemberGuard<T> {
     /// # Errors
     /// - The error in [`NodeStatus::Ended`] if the member's znode is no longer maintained.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.

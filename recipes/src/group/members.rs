@@ -155,10 +155,6 @@ impl<T: 'static> StateSource for MemberListSource<T> {
         self.children.client()
     }
 
-    fn switch_session(&mut self, client: Client) {
-        self.children.switch_session(client);
-    }
-
     async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
         self.children.refresh().await?;
         Ok(self.children.children().map(|child| peer(child, &self.codec)).collect())

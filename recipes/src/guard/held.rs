@@ -22,6 +22,7 @@ use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldTimer;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupResult, CleanupTarget};
+use crate::session::outage::OutageLimit;
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
@@ -110,6 +111,7 @@ impl HeldResource {
         cleanup: CleanupGuard,
         hold_options: HoldOptions,
     ) -> Self {
+        debug_assert!(client.is_bound(), "a hold must stay in its session");
         let span = hold_span(&node);
         span.in_scope(|| debug!("acquired"));
         let monitor = LossMonitor::start(
@@ -163,7 +165,7 @@ impl HeldResource {
         &self.path
     }
 
-    /// Returns the client whose session owns the hold.
+    /// Returns a handle that is [bound](Client::bind_session) to the session that owns the hold.
     pub fn client(&self) -> &Client {
         &self.client
     }
@@ -305,6 +307,7 @@ impl HeldResource {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the znode was already gone, or if no server has responded for
     ///   so long that it may be.
+    /// - [`Error::Timeout`] if no server has responded for that long and the hold is durable, so that it still exists.
     /// - [`Error::Client`] if the server rejects the delete.
     pub(crate) fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let HeldResource { client, path, cleanup, monitor, .. } = self;
@@ -312,14 +315,15 @@ impl HeldResource {
         let is_auto_release = |loss: &LossReason| matches!(loss, LossReason::Revoked | LossReason::LeaseEnded);
         let reason_if_missing = monitor.loss().filter(is_auto_release).unwrap_or(LossReason::NodeDeleted);
         drop(monitor);
+        let is_ephemeral = cleanup.is_ephemeral();
         let removed = cleanup.finish_or_expire();
         async move {
-            let removal = removed.await?;
-            drop(client);
-            match removal {
+            let began = Instant::now();
+            match removed.await? {
                 CleanupOutcome::Removed => Ok(()),
                 CleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
-                CleanupOutcome::Unconfirmed => Err(Error::lost(path, LossReason::DeadlinePassed)),
+                CleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
+                CleanupOutcome::Unconfirmed => Err(OutageLimit::new(&client).timeout_error(&path, began.elapsed())),
             }
         }
     }
@@ -328,7 +332,7 @@ impl HeldResource {
     /// is called. The future returns the result of the delete.
     pub(crate) fn force_release(&self, loss: LossReason) -> impl Future<Output = CleanupResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
-        CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish()
+        CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish_or_expire()
     }
 
     /// Ends a hold whose znode the caller has already deleted in a multi, so that no cleanup is needed.

@@ -210,7 +210,7 @@ impl LossMonitor {
         let notifier = LossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
         let on_drop = LossOnDrop(notifier.clone());
         let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
-        client.spawn(watching.instrument(span));
+        client.spawn_on_session_thread(watching.instrument(span));
         LossMonitor(notifier)
     }
 
@@ -293,7 +293,7 @@ async fn state_loss(states: &mut StateWatch, policy: LossPolicy) -> LossReason {
     let is_loss = |state: State| policy == LossPolicy::Suspended && !state.is_connected();
     match states.wait_for(is_loss).await {
         State::Expired => LossReason::SessionExpired,
-        state if state.is_final() => LossReason::SessionClosed,
+        state if state.is_session_over() => LossReason::SessionClosed,
         _ => LossReason::Suspended,
     }
 }
@@ -312,7 +312,7 @@ async fn deadline_loss(client: &WeakClient, mut states: StateWatch) -> LossReaso
         }
         tokio::select! {
             () = tokio::time::sleep_until(deadline) => {}
-            _state = states.changed() => {}
+            _state = states.next() => {}
         }
     }
 }

@@ -113,7 +113,7 @@ fn release_when(
 ) -> AutoReleaseHandle {
     let weak = client.downgrade();
     let (cancel, cancelled) = oneshot::channel::<()>();
-    client.spawn(async move {
+    client.spawn_on_session_thread(async move {
         let loss = tokio::select! {
             biased;
             _dropped = cancelled => None,

@@ -23,7 +23,8 @@ impl LockBuilder {
     /// the lock, no other process can acquire it, however long that takes.
     ///
     /// When the session ends, the guard reports a loss but its znode remains. Dropping the guard while the session is
-    /// alive releases the lock.
+    /// alive releases the lock. A wait that a session expiry interrupts fails with [`Error::SessionExpired`]; continue
+    /// it with `reclaim`.
     ///
     /// ```
     /// # use menagerie_core::{client::Client, embedded::Server};

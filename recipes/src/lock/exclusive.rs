@@ -94,9 +94,9 @@ impl ExclusiveLockBuilder {
 
     async fn wait(self) -> Result<ExclusiveLockGuard, Error> {
         let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
-        let client = ambient::resolve(client, &path).await?;
+        let client = ambient::select(client, &path).await?;
         let claim = ExclusiveClaim { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
-        let acquired = claim.acquire(HoldOptions::new("exclusive_lock")).await?;
+        let acquired = claim.acquire_across_sessions(HoldOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }
 }

@@ -169,7 +169,7 @@ impl LockHandle {
 
     /// Lists the lock's contenders in queue order, starting with the holder. Does not join the queue.
     pub async fn contenders(&self) -> Result<Vec<ContenderInfo>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         list(&client, &self.path, &self.naming).await
     }
 
@@ -189,7 +189,7 @@ impl LockHandle {
     /// # Ok(()) });
     /// ```
     pub async fn watch_contenders(&self) -> Result<ContenderStream, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         Ok(watch_contenders(client, self.path.clone(), self.naming.clone()))
     }
 
@@ -206,7 +206,7 @@ impl LockHandle {
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.
     pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         request_first(&client, &self.path, &self.naming, RevocationFormat::Replace, reason).await
     }
 }

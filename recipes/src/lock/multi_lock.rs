@@ -13,6 +13,7 @@ use crate::guard::fence::FencedMulti;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
+use crate::session::binding::across_sessions;
 use crate::wait_queue::builder::{AcquireOptions, options};
 
 /// The builder returned by [`Lock::acquire_all`](super::Lock::acquire_all). Await it to acquire all of the locks, or
@@ -62,15 +63,19 @@ impl MultiLockBuilder {
         self
     }
 
-    async fn wait(mut self) -> Result<MultiLockGuard, Error> {
+    async fn wait(self) -> Result<MultiLockGuard, Error> {
         if self.paths.is_empty() {
             return Err(Error::Invalid("`acquire_all` needs at least one path".to_owned()));
         }
         for path in &self.paths {
             check_path(path)?;
         }
-        // Resolve the client once, so that one session holds all the locks and its expiry ends the wait.
-        self.options.client = Some(ambient::resolve(self.options.client, &self.paths[0]).await?);
+        let client = ambient::select(self.options.client.clone(), &self.paths[0]).await?;
+        across_sessions(&client, |session| self.clone().on(&session).wait_in_session()).await
+    }
+
+    /// Acquires all locks in one session, so that its expiry loses them together.
+    async fn wait_in_session(self) -> Result<MultiLockGuard, Error> {
         loop {
             if let Some(held) = self.acquire_in_order().await? {
                 return Ok(held);

@@ -15,7 +15,6 @@ use crate::common::retry::{RETRY_DELAY, until_answered};
 use crate::reliable_write::mark;
 use crate::reliable_write::sequential::SequentialSeries;
 use crate::session::ambient::on_client;
-use crate::session::renewal::ensure_session;
 
 /// The name prefix of task znodes.
 const TASK_PREFIX: &str = "task-";
@@ -66,7 +65,7 @@ impl TaskClient {
     /// Submits a task and returns a handle to it.
     ///
     /// The task is created exactly once, even if the reply is lost. If the session expires too, the call continues in a
-    /// [new session](crate::ensure_session). The task runs whether or not its handle is awaited.
+    /// new session. The task runs whether or not its handle is awaited.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if `kind` is not a single word.
@@ -179,7 +178,7 @@ async fn find_task_across_sessions(
             Ok(found) => return Ok((client, found)),
             Err(error) => error,
         };
-        client = match ensure_session(&client).await {
+        client = match client.current_session() {
             Ok(next) if source.is_session_expired() => next,
             _ => {
                 return Err(Error::Indeterminate {

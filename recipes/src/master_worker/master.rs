@@ -18,7 +18,6 @@ use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
 use crate::guard::held::HoldOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::on_client;
-use crate::session::renewal::ensure_session;
 use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
 
 /// A candidate for master. While elected, it assigns tasks to workers and reassigns the tasks of dead workers.
@@ -102,7 +101,7 @@ impl Master {
 
     /// Joins the election and acts as master whenever elected.
     ///
-    /// A deposed master rejoins the election, in a [new session](crate::ensure_session) if its session expired. Use
+    /// A deposed master rejoins the election, in a new session if its session expired. Use
     /// [`MasterEvent`] to find out when this process is the active master.
     ///
     /// The master skips tasks and workers whose znodes it is not allowed to read. If it cannot write a worker's
@@ -129,7 +128,7 @@ impl Master {
         loop {
             match self.run_term(&claim, &cluster_paths).await {
                 Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
-                    claim.client = ensure_session(&claim.client).await?;
+                    claim.client = claim.client.current_session()?;
                 }
                 // One of the cluster's directories was deleted. The next term recreates it.
                 Err(Error::Client(error)) if error.is_no_node() => {

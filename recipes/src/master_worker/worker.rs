@@ -23,7 +23,6 @@ use crate::guard::fence::FencingToken;
 use crate::guard::held::HoldOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::on_client;
-use crate::session::renewal::ensure_session;
 use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
 use crate::watch::directory::CachedChildList;
 
@@ -42,7 +41,7 @@ use crate::watch::directory::CachedChildList;
 /// # Failure handling
 ///
 /// If a worker dies, its tasks are reassigned once its session expires. If the session expires while the worker is
-/// running, the worker cancels its tasks and registers again in a [new session](crate::ensure_session).
+/// running, the worker cancels its tasks and registers again in a new session.
 ///
 /// # Examples
 ///
@@ -168,8 +167,7 @@ impl Worker {
         loop {
             match self.work(&client, &cluster_paths, &shutdown).await {
                 Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
-                    let Some(next) = shutdown.run_until_requested(ensure_session(&client)).await else { return Ok(()) };
-                    client = next?;
+                    client = client.current_session()?;
                 }
                 end => return end,
             }

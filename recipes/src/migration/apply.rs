@@ -38,7 +38,9 @@ impl MigrationRunner<'_> {
             let held = lock.wait(LockNaming::default()).await?;
             match self.run_locked(&held, &mut applied).await {
                 // Another process may have continued in the meantime. The records show which steps remain.
-                Err(Error::Lost { loss, .. }) => debug!(set = self.set, %loss, "migration lock lost; reacquiring"),
+                Err(error @ (Error::Lost { .. } | Error::SessionExpired)) => {
+                    debug!(set = self.set, %error, "migration lock lost; reacquiring");
+                }
                 outcome => {
                     // A failed release does not affect the outcome of the migration.
                     let _released = held.release().await;
@@ -66,7 +68,7 @@ impl MigrationRunner<'_> {
         let record_path = path::join(self.directory, &step.name);
         let mut may_have_applied = false;
         loop {
-            let multi = self.client.multi().check(held.path(), Version::Any);
+            let multi = held.client().multi().check(held.path(), Version::Any);
             let multi = multi.create(&record_path, data.clone(), CreateMode::Persistent);
             let Err(error) = step.append_to(multi).commit().await else { return Ok(()) };
             match error.multi_failure() {

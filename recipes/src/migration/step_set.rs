@@ -115,7 +115,6 @@ impl Migration {
     /// - [`Error::Invalid`] if a set or step name is invalid, or if two steps have the same name.
     /// - [`Error::Path`] if a path is invalid.
     /// - [`Error::Timeout`] if the timeout elapses.
-    /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server denies access to the records or the lock.
     ///
     /// # Cancel safety
@@ -134,7 +133,7 @@ impl Migration {
     /// This method is read-only and cancel safe.
     pub async fn status(&self) -> Result<Vec<StepStatus>, Error> {
         self.validate()?;
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         let records = StepRecords::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
         let status =
@@ -144,7 +143,7 @@ impl Migration {
 
     async fn run(&self) -> Result<Vec<String>, Error> {
         self.validate()?;
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         let directory = self.directory();
         let runner = MigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps };
         let mut lock = AcquireOptions::new(Some(client.clone()), format!("{directory}{LOCK_SUFFIX}"), "migration");

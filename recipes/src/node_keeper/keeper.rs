@@ -4,13 +4,15 @@
 use std::future::pending;
 
 use bytes::Bytes;
+use menagerie_core::client::Client;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeSpec, NodeStatus};
 use crate::common::error::{Error, LossReason};
-use crate::session::renewal::ensure_session;
+use crate::session::binding::next_session;
+use crate::session::outage::OutageLimit;
 
 /// New data for the znode, and the channel on which to confirm the write.
 type DataUpdate = (Bytes, ReplySender);
@@ -31,18 +33,19 @@ pub(crate) struct NodeKeeper {
     updates: mpsc::UnboundedSender<DataUpdate>,
     remove_tx: mpsc::UnboundedSender<ReplySender>,
     status: watch::Receiver<NodeStatus>,
+    outage_limit: OutageLimit,
 }
 
 impl NodeKeeper {
-    /// Spawns the task on the session's runtime. The task continues in a new session after session expiry.
+    /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
     pub(crate) fn start(spec: NodeSpec) -> Self {
         let (updates, updates_rx) = mpsc::unbounded_channel();
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(NodeStatus::Absent);
-        let path = spec.path.clone();
+        let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
         let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
         spec.client.clone().spawn(run(spec, desired, remove_rx, status_tx));
-        NodeKeeper { path, updates, remove_tx, status }
+        NodeKeeper { path, updates, remove_tx, status, outage_limit }
     }
 
     /// Waits until the znode exists for the first time, or returns the error that stopped the task.
@@ -68,12 +71,12 @@ impl NodeKeeper {
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
-    /// written.
+    /// written, or until the [`OutageLimit`]. Applications call this to drain before they shut down.
     pub(crate) fn set(&self, data: Bytes) -> impl Future<Output = Result<(), Error>> {
         let (reply, reply_rx) = oneshot::channel();
         // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
         drop(self.updates.send((data, reply)));
-        async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) }
+        self.outage_limit.apply(&self.path, async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) })
     }
 
     /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the
@@ -136,7 +139,8 @@ async fn run(
     mut remove_rx: mpsc::UnboundedReceiver<ReplySender>,
     status: watch::Sender<NodeStatus>,
 ) {
-    let mut reconciler = NodeReconciler::new(spec);
+    let client = spec.client.clone();
+    let mut reconciler = NodeReconciler::new(NodeSpec { client: client.bind_session(), ..spec });
     tokio::select! {
         biased;
         request = remove_rx.recv() => {
@@ -146,7 +150,7 @@ async fn run(
                 drop(reply.send(reconciler.remove().await));
             }
         }
-        error = reconcile_forever(&mut reconciler, &mut desired, &status) => {
+        error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => {
             debug!(path = reconciler.path(), %error, "stopped maintaining znode");
             status.send_replace(NodeStatus::Ended(error));
         }
@@ -158,6 +162,7 @@ async fn run(
 /// Data updates do not interrupt a reconcile step or a reconnect. Otherwise frequent updates could keep the task from
 /// ever reaching a new session.
 async fn reconcile_forever(
+    client: &Client,
     reconciler: &mut NodeReconciler,
     desired: &mut DesiredData,
     status: &watch::Sender<NodeStatus>,
@@ -177,8 +182,8 @@ async fn reconcile_forever(
             }
             Err(Error::SessionExpired) => {
                 set_status(NodeStatus::Absent);
-                match ensure_session(reconciler.client()).await {
-                    Ok(client) => reconciler.switch_session(client),
+                match next_session(client) {
+                    Ok(session) => reconciler.switch_session(session),
                     Err(error) => return error,
                 }
             }

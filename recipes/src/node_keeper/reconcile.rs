@@ -8,13 +8,15 @@ use std::future::poll_fn;
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, EventKind, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::spec::{NodeSpec, NodeStatus, OnConflict};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, NodeIdentity};
 use crate::reliable_write::parents;
+use crate::session::outage::OutageLimit;
 
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
@@ -56,10 +58,6 @@ impl NodeReconciler {
 
     pub(crate) fn path(&self) -> &str {
         &self.spec.path
-    }
-
-    pub(crate) fn client(&self) -> &Client {
-        &self.spec.client
     }
 
     /// Switches to a new session. An ephemeral znode ended with the old session. Any other znode needs its cleanup
@@ -142,7 +140,11 @@ impl NodeReconciler {
     pub(crate) async fn remove(self) -> Result<(), Error> {
         let is_ephemeral = self.is_ephemeral();
         let Some(cleanup) = self.cleanup else { return Ok(()) };
+        let began = Instant::now();
         match cleanup.finish_or_expire().await {
+            Ok(CleanupOutcome::Unconfirmed) if !is_ephemeral => {
+                Err(OutageLimit::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
+            }
             Err(error) if !is_ephemeral || !is_session_over(&error) => Err(error.into()),
             // An ephemeral znode is also gone if the delete failed because the session ended.
             _ => Ok(()),

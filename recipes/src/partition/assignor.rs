@@ -73,7 +73,7 @@ impl PartitionItemTasks {
     /// Starts a task for `item` unless one is already running. A recalled task must finish before it is restarted.
     fn start(&mut self, item: String, client: &Client, options: &Arc<PartitionMemberOptions>) {
         // If the session has ended, the membership stream soon yields a new one, which restarts all tasks.
-        if client.state().is_final() || self.recalls.contains_key(&item) {
+        if client.has_ended() || self.recalls.contains_key(&item) {
             return;
         }
         let (recall, recalled) = watch::channel(false);

@@ -132,7 +132,7 @@ impl PartitionJoinBuilder {
         } = self;
         check_name(&id)?;
         let items = check_items(self.items)?;
-        let client = ambient::resolve(self.client, &root).await?;
+        let client = ambient::select(self.client, &root).await?;
         let members = path::join(&root, "members");
         let (path, mode, data) = (path::join(&members, &id), CreateMode::Ephemeral, self.weight.to_string().into());
         let mut node =
@@ -147,7 +147,7 @@ impl PartitionJoinBuilder {
         let (assignment, assignment_receiver) = watch::channel(PartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
         let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
-        let membership = MembershipSnapshot { client: client.clone(), members: Vec::new() };
+        let membership = MembershipSnapshot { client: client.bind_session(), members: Vec::new() };
         client.spawn(
             PartitionAssignor { node, membership_stream, membership, options, items, item_tasks, assignment }
                 .run(command_receiver),

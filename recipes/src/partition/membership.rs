@@ -9,12 +9,12 @@ use menagerie_core::client::Client;
 
 use super::assignment::PartitionMember;
 use crate::common::error::Error;
-use crate::session::renewal::ensure_session;
+use crate::session::binding::next_session;
 use crate::watch::children::ChildrenCache;
 
 /// The members of a partition at one point in time.
 pub(super) struct MembershipSnapshot {
-    /// The client of the session in which the members were read.
+    /// A handle bound to the session in which the members were read.
     pub(super) client: Client,
     pub(super) members: Vec<PartitionMember>,
 }
@@ -27,12 +27,14 @@ pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<MembershipSn
 /// Watches the directory `members`. After a change, waits for `rebalance_delay` before rereading it, so that further
 /// changes are batched.
 pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> MembershipStream {
-    let watcher =
-        MembershipWatcher { children: ChildrenCache::new(client, members), rebalance_delay, last_yielded: None };
+    let children = ChildrenCache::new(client.bind_session(), members);
+    let watcher = MembershipWatcher { client, children, rebalance_delay, last_yielded: None };
     Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
 }
 
 struct MembershipWatcher {
+    /// The application's handle.
+    client: Client,
     children: ChildrenCache,
     rebalance_delay: Duration,
     last_yielded: Option<Vec<PartitionMember>>,
@@ -46,8 +48,7 @@ impl MembershipWatcher {
             tokio::time::sleep(self.rebalance_delay).await;
             match self.children.refresh().await {
                 Err(Error::SessionExpired) => {
-                    let client = ensure_session(self.children.client()).await?;
-                    self.children.switch_session(client);
+                    self.children.switch_session(next_session(&self.client)?);
                     self.last_yielded = None;
                     continue;
                 }

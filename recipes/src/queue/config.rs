@@ -53,8 +53,9 @@ impl QueueConfig {
         }
     }
 
+    /// Returns the configured client, or else the ambient one. It may be unbound.
     pub(super) async fn client(&self) -> Result<Client, Error> {
-        ambient::resolve(self.client.clone(), &self.root).await
+        ambient::select(self.client.clone(), &self.root).await
     }
 
     /// Returns the Unix time in milliseconds by the queue's clock.

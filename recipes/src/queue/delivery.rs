@@ -15,6 +15,7 @@ use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
+use crate::session::outage::OutageLimit;
 
 /// The number of operations at the start of the multi that delete the lock and the item.
 const DELETE_OPS: usize = 2;
@@ -94,6 +95,7 @@ impl<T> Delivery<T> {
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if this delivery no longer held the item. Nothing was deleted,
     ///   and the item has been or will be delivered again.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout. The item may have been removed.
     ///
     /// # Cancel safety
     /// If the future is dropped, the item is either acknowledged or returned to the queue.
@@ -144,7 +146,8 @@ impl<T> Delivery<T> {
     /// - The errors of [`Delivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
-        let due_ms = self.config.now_ms(&client).await?.saturating_add(delay.as_millis() as u64);
+        let now_ms = OutageLimit::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
+        let due_ms = now_ms.saturating_add(delay.as_millis() as u64);
         let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
         let item = path::join(&self.config.items(), &name);
         // The znode's version is the delivery count, so write the new znode once per past delivery.
@@ -200,9 +203,17 @@ impl<T> Delivery<T> {
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this
     /// delivery no longer holds them.
     async fn remove(&self, client: &Client, and_then: impl Fn(MultiBuilder) -> MultiBuilder) -> Result<(), Error> {
+        OutageLimit::new(client).apply(&self.item, self.remove_until_known(client, and_then)).await
+    }
+
+    async fn remove_until_known(
+        &self,
+        client: &Client,
+        and_then: impl Fn(MultiBuilder) -> MultiBuilder,
+    ) -> Result<(), Error> {
         let lost = || Err(Error::lost(self.held.path(), LossReason::NodeDeleted));
         let mut backoff = Backoff::new();
-        let mut lost_reply: Option<client::Error> = None;
+        let mut may_have_applied = false;
         let mut lock_version = LOCK_VERSION;
         loop {
             let multi = client.multi().delete(self.held.path(), Version::Is(lock_version));
@@ -210,12 +221,12 @@ impl<T> Delivery<T> {
             let Err(error) = and_then(multi).commit().await else { return Ok(()) };
             // An attempt with a lost reply may have deleted both. The session is still alive, so the item cannot have
             // passed to another consumer through an expiry.
-            if let (Some((0, ErrorCode::NoNode)), Some(source)) = (error.multi_failure(), &lost_reply) {
+            if may_have_applied && error.multi_failure() == Some((0, ErrorCode::NoNode)) {
                 return match self.is_gone(client).await {
                     Ok(true) => Ok(()),
                     Ok(false) => lost(),
                     // The session ended, so the outcome of the earlier attempt cannot be determined.
-                    Err(error) if is_session_over(&error) => Err(self.indeterminate(source.clone())),
+                    Err(error) if is_session_over(&error) => Err(self.indeterminate(error)),
                     Err(error) => Err(error.into()),
                 };
             }
@@ -226,14 +237,10 @@ impl<T> Delivery<T> {
                 },
                 Some((DELETE_OPS.., _)) => return Err(error.into()),
                 Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return lost(),
-                _ if error.may_have_applied() => lost_reply = Some(error),
+                _ if error.may_have_applied() => may_have_applied = true,
                 _ if error.is_retryable() => {}
-                _ => {
-                    return Err(match lost_reply {
-                        Some(source) => self.indeterminate(source),
-                        None => error.into(),
-                    });
-                }
+                _ if may_have_applied => return Err(self.indeterminate(error)),
+                _ => return Err(error.into()),
             }
             backoff.pause().await;
         }

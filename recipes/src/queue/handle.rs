@@ -20,6 +20,7 @@ use crate::common::server_clock::ServerClock;
 use crate::guard::monitor::LossPolicy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 use crate::reliable_write::parents::ParentPolicy;
+use crate::session::binding::across_sessions;
 
 /// A distributed queue of typed items, with any number of producers and consumers.
 ///
@@ -214,10 +215,10 @@ impl<T: Send + Sync + 'static> Queue<T> {
 
     /// Waits for an item and claims it.
     ///
-    /// Items that cannot be decoded are moved to the dead letters and skipped. The wait continues across reconnects.
+    /// Items that cannot be decoded are moved to the dead letters and skipped. The wait continues across reconnects
+    /// and session expiry.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
     /// - [`Error::ForeignNames`] if the queue contains items of a different [`QueueLayout`].
     pub async fn take(&self) -> Result<Delivery<T>, Error> {
@@ -232,7 +233,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self.consumer.try_take().await
     }
 
-    /// Converts the queue into a stream of deliveries, which ends after the first error.
+    /// Converts the queue into a stream of deliveries, which continues after a session expiry and ends after an error.
     ///
     /// Dropping the stream removes its watches and releases any items claimed by [`Queue::prefetch`]. Deliveries that
     /// it has already yielded stay valid.
@@ -280,7 +281,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
         until_answered(|| client.sync(&self.config().root)).await?;
         let mut removed = 0;
         for item in self.config().list(&client).await? {
-            if item.attributes.id.as_ref() == Some(&id) && self.remove_item(&client, &item.name).await? {
+            let name = &item.name;
+            let remove = |session| async move { self.remove_item(&session, name).await };
+            if item.attributes.id.as_ref() == Some(&id) && across_sessions(&client, remove).await? {
                 removed += 1;
             }
         }
@@ -330,7 +333,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
-        dead_letter::put_back(&self.config().client().await?, self.config(), &letter.path, &letter.data).await
+        let put_back =
+            |session| async move { dead_letter::put_back(&session, self.config(), &letter.path, &letter.data).await };
+        across_sessions(&self.config().client().await?, put_back).await
     }
 
     fn config(&self) -> &QueueConfig {

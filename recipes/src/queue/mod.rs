@@ -20,7 +20,7 @@
 //!
 //! - An item is redelivered if its consumer dies, loses its session or drops the [`Delivery`]. A late acknowledgement
 //!   fails and removes nothing.
-//! - Consumers keep waiting across reconnects and when the queue's directories are deleted.
+//! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
 //!   letters.
 //! - An item that is very close to the request size limit cannot be claimed. Consumers log a warning and skip it.

@@ -12,6 +12,7 @@ use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem};
 use super::delivery::Delivery;
 use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
+use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
 
 /// The pending result of a claim that runs in the background.
@@ -31,8 +32,21 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
 
     /// Waits for the next delivery. A prefetched item whose lock was lost in the meantime is released and skipped.
     pub(super) async fn next(&mut self) -> Result<Delivery<T>, Error> {
+        let client = self.consumer.config.client().await?;
+        let mut session = client.bind_session();
+        loop {
+            match self.next_in(session).await {
+                Err(Error::SessionExpired) => {
+                    self.claims.clear();
+                    session = next_session(&client)?;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn next_in(&mut self, client: Client) -> Result<Delivery<T>, Error> {
         let consumer = self.consumer.clone();
-        let client = consumer.config.client().await?;
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);
         loop {

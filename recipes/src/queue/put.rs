@@ -17,6 +17,7 @@ use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::SeriesTail;
+use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
 
 /// A builder for adding items to a queue. Await it to add all the items atomically.
@@ -93,15 +94,24 @@ impl QueuePutBuilder {
             let now = config.now_ms(&client).await?;
             attributes.due_ms = now.saturating_add(delay.as_millis() as u64);
         }
+        across_sessions(&client, |session| Self::put_in(session, &config, &attributes, &items)).await
+    }
+
+    async fn put_in(
+        client: Client,
+        config: &QueueConfig,
+        attributes: &ItemAttributes,
+        items: &[Bytes],
+    ) -> Result<(), Error> {
         let directory = config.items();
-        let name = path::join(&directory, &config.layout.prefix(&attributes)?);
+        let name = path::join(&directory, &config.layout.prefix(attributes)?);
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(&client, &directory);
         let mut once = ExactlyOnceWrite::new(&client, &config.receipts());
         let mut tail = None;
         loop {
             let version = match config.limit {
-                Some(limit) => Some(wait_for_space(&config, &client, items.len(), limit).await?),
+                Some(limit) => Some(wait_for_space(config, &client, items.len(), limit).await?),
                 None => None,
             };
             if version.is_some_and(|version| tail.as_ref().is_some_and(|tail: &SeriesTail| tail.version != version)) {
@@ -113,7 +123,7 @@ impl QueuePutBuilder {
                     // Serialize bounded puts on the directory's version, so that they cannot jointly exceed the limit.
                     multi = multi.set_data(&directory, "", Version::Is(version));
                 }
-                series.append(multi, &name, &items, tail.as_ref())
+                series.append(multi, &name, items, tail.as_ref())
             });
             match put.await {
                 Err(Error::Client(error)) if error.is_bad_version() => {

@@ -19,6 +19,7 @@ use super::delivery::Delivery;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
+use crate::session::binding::across_sessions;
 use crate::session::timeout::wait_label;
 
 /// The maximum time that a consumer waits before it rereads the directories and the clock.
@@ -53,7 +54,10 @@ enum QueueScanOutcome<T> {
 impl<T> QueueConsumer<T> {
     /// Waits for an item and claims it. Dropping the future leaves the item to other consumers.
     pub(super) async fn take(&self) -> Result<Delivery<T>, Error> {
-        let client = self.config.client().await?;
+        across_sessions(&self.config.client().await?, |session| self.take_in_session(session)).await
+    }
+
+    async fn take_in_session(&self, client: Client) -> Result<Delivery<T>, Error> {
         let _wait_label = wait_label(&client, "queue", &self.config.root);
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         loop {
@@ -83,7 +87,10 @@ impl<T> QueueConsumer<T> {
 
     /// Claims the first free item, if there is one.
     pub(super) async fn try_take(&self) -> Result<Option<Delivery<T>>, Error> {
-        let client = self.config.client().await?;
+        across_sessions(&self.config.client().await?, |session| self.try_take_in_session(session)).await
+    }
+
+    async fn try_take_in_session(&self, client: Client) -> Result<Option<Delivery<T>>, Error> {
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         Ok(match self.claim_first_free(&client, &backlog, false).await? {
             QueueScanOutcome::Item(delivery) => {

@@ -3,7 +3,6 @@
 //! A future can be dropped in the middle of a request, and a guard can be dropped outside any runtime. `Drop` therefore
 //! only sends a message, and one worker task per session performs the deletes.
 
-use std::future::pending;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +10,6 @@ use menagerie_core::client::{self, Call, Client, CreatedNode, Version, WeakClien
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::listing::SharedListings;
@@ -19,7 +17,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::retry::Backoff;
-use crate::session::renewal::ensure_session;
+use crate::session::outage::OutageLimit;
 
 /// The znode to delete. The variants differ in how the znode is identified.
 #[derive(Debug, Clone)]
@@ -81,8 +79,8 @@ pub(crate) enum CleanupOutcome {
     Removed,
     /// Nothing was deleted: the znode did not exist, did not match the target, or the client had been dropped.
     Missing,
-    /// No server has responded for a whole session timeout. Either the znode has expired with the session, or the
-    /// cleanup, which stays queued, deletes it after a reconnect.
+    /// No server has responded for a whole session timeout. The cleanup stays queued and deletes the znode after a
+    /// reconnect. An ephemeral znode may also have expired with its session.
     Unconfirmed,
 }
 
@@ -93,6 +91,7 @@ pub(crate) struct CleanupGuard {
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<CleanupRequest>,
     outcome: watch::Receiver<Option<CleanupResult>>,
+    outage_limit: OutageLimit,
 }
 
 /// The outcome of a background delete, or the error that made it give up.
@@ -112,7 +111,7 @@ impl CleanupGuard {
             first_attempt: None,
             done,
         };
-        CleanupGuard { worker, request: Some(request), outcome }
+        CleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageLimit::new(client) }
     }
 
     /// Like [`CleanupGuard::arm`], but for any create mode.
@@ -161,19 +160,16 @@ impl CleanupGuard {
         self.outcome()
     }
 
-    /// Like [`CleanupGuard::finish`], but for an ephemeral znode returns [`CleanupOutcome::Unconfirmed`] if no server
-    /// responds within the session timeout.
+    /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] at the [`OutageLimit`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = CleanupResult> + Send + use<> {
-        let request = self.request.as_ref().filter(|request| request.session.is_none());
-        let client = request.map(|request| request.client.clone());
+        let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
-        async move {
-            tokio::select! {
-                biased;
-                outcome = removed => outcome,
-                () = server_silence(client) => Ok(CleanupOutcome::Unconfirmed),
-            }
-        }
+        async move { outage_limit.run(removed).await.unwrap_or(Ok(CleanupOutcome::Unconfirmed)) }
+    }
+
+    /// Returns `true` if the end of the session deletes the znode too.
+    pub(crate) fn is_ephemeral(&self) -> bool {
+        self.request.as_ref().is_none_or(|request| request.session.is_none())
     }
 
     /// Returns a future for the result of the cleanup, without submitting it.
@@ -198,25 +194,6 @@ impl CleanupGuard {
 impl Drop for CleanupGuard {
     fn drop(&mut self) {
         self.submit();
-    }
-}
-
-/// Resolves once no server has responded for a whole session timeout, counted from this call at the earliest. Each
-/// response extends the deadline.
-async fn server_silence(client: Option<WeakClient>) {
-    let since = Instant::now();
-    loop {
-        let client = client.as_ref().and_then(WeakClient::upgrade);
-        let deadline = client.and_then(|client| {
-            let valid_until = Instant::from(client.valid_until()?);
-            Some(valid_until.max(since + client.negotiated_timeout()))
-        });
-        match deadline {
-            Some(deadline) if deadline <= Instant::now() => return,
-            Some(deadline) => tokio::time::sleep_until(deadline).await,
-            // The session has ended, so the cleanup is about to return its own result.
-            None => pending().await,
-        }
     }
 }
 
@@ -247,7 +224,7 @@ impl CleanupWorkerHandle {
     /// Spawns the cleanup task on the session's runtime. The task ends when the session's last client is dropped.
     fn start(client: &Client) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
-        client.spawn(run_worker(requests));
+        client.spawn_on_session_thread(run_worker(requests));
         CleanupWorkerHandle { requests: sender }
     }
 
@@ -304,9 +281,9 @@ impl CleanupRequest {
     }
 
     /// Switches to a new session if `retry_after_expiry` is set. Returns `true` if it did.
-    async fn renew_session(&mut self) -> bool {
+    fn renew_session(&mut self) -> bool {
         let Some(expired) = self.session.as_ref().filter(|_| self.retry_after_expiry) else { return false };
-        let Ok(renewed) = ensure_session(expired).await else { return false };
+        let Ok(renewed) = expired.current_session() else { return false };
         self.client = renewed.downgrade();
         self.session = Some(renewed);
         true
@@ -336,7 +313,7 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
                 debug!(target = ?request.target, %error, "cleanup failed; retrying");
                 backoff.pause().await;
             }
-            Err(error) if error.is_session_expired() && request.renew_session().await => {
+            Err(error) if error.is_session_expired() && request.renew_session() => {
                 may_have_deleted |= error.may_have_applied();
                 debug!(target = ?request.target, "retrying cleanup in a new session");
             }

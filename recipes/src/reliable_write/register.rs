@@ -70,8 +70,27 @@ impl<'a> CasRegister<'a> {
     /// deleted the znode; the caller may then try again.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] if the write may or may not have been applied.
+    /// [`Error::Indeterminate`] if the write may or may not have been applied. [`Error::SessionExpired`] means that it
+    /// was not.
     pub(crate) async fn compare_and_set(
+        &mut self,
+        description: &str,
+        seen: &Stat,
+        data: &Bytes,
+    ) -> Result<bool, Error> {
+        let outcome = self.compare_and_set_in_session(description, seen, data).await;
+        if matches!(&outcome, Err(Error::Indeterminate { source, .. }) if source.is_session_expired()) {
+            // The receipt has expired, but so has any attempt still in flight. The znode may show that none arrived.
+            let client = self.client.unbound();
+            let found = CasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
+            if matches!(found, Ok(LostWriteOutcome::NotApplied | LostWriteOutcome::Conflict)) {
+                return Err(Error::SessionExpired);
+            }
+        }
+        outcome
+    }
+
+    async fn compare_and_set_in_session(
         &mut self,
         description: &str,
         seen: &Stat,
@@ -102,7 +121,9 @@ impl<'a> CasRegister<'a> {
                 Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
                     Ok(LostWriteOutcome::NotApplied) => debug!(path = self.path, "write was not applied; retrying"),
                     Ok(LostWriteOutcome::Conflict) => return Ok(false),
-                    Ok(LostWriteOutcome::Unknown) | Err(_) => {
+                    unknown => {
+                        // If the check itself failed, report its error, which shows whether the session has ended.
+                        let source = unknown.err().unwrap_or(source);
                         return Err(Error::Indeterminate { detail: description.to_owned(), source });
                     }
                 },

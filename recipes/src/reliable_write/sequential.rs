@@ -89,6 +89,14 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
     /// Renumbers the znodes in `created` that got an overflowed number. If `created` is `None` because the reply was
     /// lost, checks all children.
     pub(crate) async fn renumber_overflowed(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
+        match self.renumber_all(created).await {
+            // The append has been applied. Reporting the expiry would make the caller repeat it in the next session.
+            Err(Error::SessionExpired) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    async fn renumber_all(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(name_of).collect(),
             None => children_or_empty(self.client, self.directory).await?,

@@ -85,7 +85,7 @@ impl<A: RwLockAccess> RwLockBuilder<A> {
     ///
     /// If the first contender is a writer, it holds the lock. Otherwise all readers before the first writer hold it.
     pub async fn contenders(self) -> Result<Vec<RwContender>, Error> {
-        let client = ambient::resolve(self.options.client.clone(), &self.options.path).await?;
+        let client = ambient::select(self.options.client.clone(), &self.options.path).await?;
         let queue = list(&client, &self.options.path, &self.naming_scheme()).await?;
         let with_mode = queue.into_iter().filter_map(|contender| {
             let (mode, _) = self.naming.parse(path::name(&contender.path))?;

@@ -108,7 +108,7 @@ impl RwLockHandle {
     /// # Cancel safety
     /// If the future is dropped, some holders may have received the request.
     pub async fn request_revoke(&self, reason: &str) -> Result<Vec<RwContender>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         loop {
             let mut holders = self.contenders().await?;
             let readers = holders.iter().take_while(|one| one.mode == RwLockMode::Read).count();

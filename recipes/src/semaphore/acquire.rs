@@ -55,7 +55,7 @@ impl PermitBuilder {
     /// The same as when the builder is awaited directly.
     pub async fn try_acquire(self) -> Result<Option<SemaphorePermit>, Error> {
         self.validate()?;
-        self.options.wait_timeout().apply(self.try_now()).await
+        self.options.wait_timeout().apply(self.across_sessions(|builder| async move { builder.try_now().await })).await
     }
 
     /// Joins the wait queue, and returns a ticket without waiting for the permits.
@@ -79,9 +79,21 @@ impl PermitBuilder {
     /// The same as when the builder is awaited directly.
     pub async fn enqueue(self) -> Result<Ticket<SemaphorePermit>, Error> {
         self.validate()?;
-        let entry = self.options.wait_timeout().apply(self.join_queue()).await?;
+        let entry = self
+            .options
+            .wait_timeout()
+            .apply(self.across_sessions(|builder| async move { builder.join_queue().await }))
+            .await?;
         let request = self.request();
         Ok(Ticket::with_acquire_fn(entry, |entry| request.wait(entry)))
+    }
+
+    /// Calls `attempt` with a builder that is bound to a session, and again in the next session after an expiry.
+    async fn across_sessions<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        attempt: impl Fn(PermitBuilder) -> F,
+    ) -> Result<T, Error> {
+        self.options.across_sessions(|options| attempt(PermitBuilder { options, ..self.clone() })).await
     }
 
     async fn try_now(&self) -> Result<Option<SemaphorePermit>, Error> {
@@ -170,7 +182,7 @@ impl IntoFuture for PermitBuilder {
         let span = debug_span!("semaphore.acquire", path, count, guid, seq, ahead, predecessor);
         let work = async move {
             self.validate()?;
-            self.options.wait_timeout().apply(self.wait()).await
+            self.options.wait_timeout().apply(self.across_sessions(|builder| async move { builder.wait().await })).await
         };
         Box::pin(work.instrument(span))
     }

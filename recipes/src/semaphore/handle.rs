@@ -121,6 +121,6 @@ impl Semaphore {
     }
 
     async fn client(&self) -> Result<Client, Error> {
-        ambient::resolve(self.client.clone(), &self.path).await
+        ambient::select(self.client.clone(), &self.path).await
     }
 }

@@ -2,11 +2,10 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, State};
+use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 
 use crate::common::error::Error;
 use crate::common::paths::check_path;
-use crate::session::renewal::ensure_session;
 
 tokio::task_local! {
     static SCOPED: Client;
@@ -15,7 +14,14 @@ tokio::task_local! {
 /// A conventional variable for ZooKeeper's connect string. Used if [`CONNECT_VARIABLE`] is not set.
 const FALLBACK_VARIABLE: &str = "ZK_CONNECT";
 
-static DEFAULT: Mutex<Option<Client>> = Mutex::new(None);
+/// The process-wide client.
+struct DefaultClient {
+    client: Client,
+    /// Whether [`init`] set it. Such a client is never replaced, because the environment may name other servers.
+    is_explicit: bool,
+}
+
+static DEFAULT: Mutex<Option<DefaultClient>> = Mutex::new(None);
 /// Held while connecting, so that tasks that start concurrently share one session.
 static CONNECTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
@@ -35,7 +41,7 @@ pub async fn with_client<F: Future>(client: Client, work: F) -> F::Output {
 
 /// Sets the process-wide ambient client, and returns the previous one, if any. Call this once at startup.
 pub fn init(client: Client) -> Option<Client> {
-    default_client().replace(client)
+    default_client().replace(DefaultClient { client, is_explicit: true }).map(|previous| previous.client)
 }
 
 /// Returns the ambient client, connecting first if necessary.
@@ -47,14 +53,13 @@ pub fn init(client: Client) -> Option<Client> {
 /// 3. A new client, which becomes the process-wide one. It connects to the servers in `MENAGERIE_CONNECT`, or else in
 ///    `ZK_CONNECT`, or else to `127.0.0.1:2181`.
 ///
-/// If the session of the process-wide client has expired, this function waits for a new client with the same settings
-/// ([`ensure_session`]). Guards from the old session stay lost. A closed process-wide client is replaced as in step 3.
+/// Like any client, it starts a new session after an expiry. Once a client from [`init`] is closed, recipes that use it
+/// fail. If a client from step 3 is closed, or its runtime shuts down, the next use connects again.
 ///
 /// # Errors
-/// - [`Error::NoClient`] if no server can be reached. This happens immediately if the connections are refused. A
-///   program that may start before its servers should call [`init`] with a client that [waits for
-///   them](menagerie_core::client::ClientBuilder::wait_for_servers).
-/// - [`Error::Client`] if the server rejects the credentials.
+/// [`Error::NoClient`] if no server can be reached. This happens immediately if the connections are refused. A program
+/// that may start before its servers should call [`init`] with a client that [waits for
+/// them](menagerie_core::client::ClientBuilder::wait_for_servers).
 pub async fn client() -> Result<Client, Error> {
     if let Some(client) = existing() {
         return Ok(client);
@@ -63,23 +68,13 @@ pub async fn client() -> Result<Client, Error> {
     if let Some(client) = usable_default() {
         return Ok(client);
     }
-    let existing = default_client().clone();
-    if let Some(expired) = existing.filter(|client| client.state() == State::Expired) {
-        let renewed = ensure_session(&expired).await?;
-        // Do not overwrite a client that `init` has installed in the meantime.
-        let mut default = default_client();
-        if default.as_ref().is_some_and(|client| client.session_id() == expired.session_id()) {
-            *default = Some(renewed.clone());
-        }
-        return Ok(renewed);
-    }
     let hosts = hosts(|variable| std::env::var(variable).ok());
     match Client::connect(&hosts).await {
         Ok(client) => {
             // Prefer a client that `init` has installed in the meantime.
             let mut default = default_client();
-            let existing = default.take().filter(|existing| !existing.state().is_final());
-            Ok(default.insert(existing.unwrap_or(client)).clone())
+            let existing = default.take().filter(DefaultClient::is_usable);
+            Ok(default.insert(existing.unwrap_or(DefaultClient { client, is_explicit: false })).client.clone())
         }
         Err(source) => Err(Error::NoClient { hosts, source }),
     }
@@ -87,12 +82,19 @@ pub async fn client() -> Result<Client, Error> {
 
 /// Returns `given`, or else the ambient client. Validates `path` first, so that an invalid path never opens a
 /// connection.
-pub(crate) async fn resolve(given: Option<Client>, path: &str) -> Result<Client, Error> {
+///
+/// The result may be unbound, so use it directly only for idempotent requests. See [`super::binding`].
+pub(crate) async fn select(given: Option<Client>, path: &str) -> Result<Client, Error> {
     check_path(path)?;
     match given {
         Some(client) => Ok(client),
         None => client().await,
     }
+}
+
+/// Like [`select`], but returns a handle that is bound to the current session.
+pub(crate) async fn resolve(given: Option<Client>, path: &str) -> Result<Client, Error> {
+    Ok(select(given, path).await?.bind_session())
 }
 
 /// Returns the ambient client if one already exists, without connecting.
@@ -106,10 +108,16 @@ fn hosts(variable: impl Fn(&str) -> Option<String>) -> String {
 }
 
 fn usable_default() -> Option<Client> {
-    default_client().clone().filter(|client| !client.state().is_final())
+    default_client().as_ref().filter(|default| default.is_usable()).map(|default| default.client.clone())
 }
 
-fn default_client() -> std::sync::MutexGuard<'static, Option<Client>> {
+impl DefaultClient {
+    fn is_usable(&self) -> bool {
+        self.is_explicit || !self.client.has_ended()
+    }
+}
+
+fn default_client() -> std::sync::MutexGuard<'static, Option<DefaultClient>> {
     // Ignore poisoning: a panic cannot leave the `Option` in an inconsistent state.
     DEFAULT.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,6 @@
-//! Client selection, session renewal and timeouts for recipes.
+//! Client selection, session binding and timeouts for recipes.
 
 pub mod ambient;
-pub(crate) mod renewal;
+pub(crate) mod binding;
+pub(crate) mod outage;
 pub(crate) mod timeout;

@@ -16,7 +16,6 @@ use super::versioned::{VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry;
-use crate::session::renewal::ensure_session;
 
 /// A change to a shared value.
 ///
@@ -95,8 +94,8 @@ enum LastReportedState {
     Deletion,
 }
 
-/// The watch loop behind both change streams and watch channels. It keeps its session alive, and continues in a new
-/// session after an expiry.
+/// The watch loop behind both change streams and watch channels. It keeps its client open. An expiry fires the watch,
+/// and the next read goes to the new session.
 pub(super) struct ValueWatcher<T> {
     client: Client,
     path: String,
@@ -125,23 +124,12 @@ impl<T> ValueWatcher<T> {
                 Ok(None) => {}
                 Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 Err(error) => {
-                    if let Err(error) = self.recover(error).await {
-                        self.is_finished = true;
-                        return Some(Err(error));
-                    }
+                    self.is_finished = true;
+                    return Some(Err(error.into()));
                 }
             }
         }
         None
-    }
-
-    /// Switches to a new session if `error` is a session expiry. Returns any other error.
-    async fn recover(&mut self, error: client::Error) -> Result<(), Error> {
-        if !error.is_session_expired() {
-            return Err(error.into());
-        }
-        self.client = ensure_session(&self.client).await?;
-        Ok(())
     }
 
     /// Reads the znode and sets a watch. Returns `None` if it is unchanged, or if it must be read again.

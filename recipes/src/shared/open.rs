@@ -103,7 +103,7 @@ impl<T: Send + Sync + 'static> IntoFuture for SharedValueBuilder<T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let SharedValueBuilder { client, path, initial, codec, parents, without_receipts } = self;
-            let client = ambient::resolve(client, &path).await?;
+            let client = ambient::select(client, &path).await?;
             let initial = codec.encode(&initial).map_err(|source| Error::payload(&path, source))?;
             // Creating the znode is idempotent, so it needs no receipt.
             CasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;

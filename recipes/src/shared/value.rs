@@ -1,7 +1,7 @@
 //! [`SharedValue`] and its operations.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
@@ -15,15 +15,14 @@ use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
-use crate::session::renewal::ensure_session;
+use crate::session::binding::across_sessions;
 
 /// A typed value that is stored in one znode.
 ///
 /// [`SharedValue::set_if`] provides compare-and-set. See the [module documentation](super) for the guarantees and
 /// failure handling.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](super::SharedValueBuilder::on) sets another one. Clones
-/// share the client, and switch to its replacement together after a session expiry.
+/// Uses the [ambient client](crate::ambient) unless [`on`](super::SharedValueBuilder::on) sets another one.
 ///
 /// # Cancel safety
 ///
@@ -43,8 +42,7 @@ use crate::session::renewal::ensure_session;
 /// # Ok(()) });
 /// ```
 pub struct SharedValue<T> {
-    /// The most recent client whose session was known to be alive.
-    client: Arc<Mutex<Client>>,
+    client: Client,
     path: String,
     codec: DynCodec<T>,
     parents: ParentPolicy,
@@ -59,7 +57,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         parents: ParentPolicy,
         without_receipts: bool,
     ) -> Self {
-        SharedValue { client: Arc::new(Mutex::new(client)), path, codec, parents, without_receipts }
+        SharedValue { client, path, codec, parents, without_receipts }
     }
 
     /// Returns the path of the value's znode.
@@ -73,8 +71,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// - [`Error::Payload`] if the payload cannot be decoded.
     /// - [`Error::Client`] with `NONODE` if the znode was deleted.
     pub async fn get(&self) -> Result<VersionedValue<T>, Error> {
-        let client = self.ensure_session().await?;
-        let (data, stat) = until_answered(|| client.get_data(&self.path)).await?;
+        let (data, stat) = until_answered(|| self.client.get_data(&self.path)).await?;
         decode(&self.codec, &self.path, &data, &stat)
     }
 
@@ -85,18 +82,21 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// documentation](super).
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let data = self.encode(value)?;
+        across_sessions(&self.client, |session| self.set_in(session, &data)).await
+    }
+
+    async fn set_in(&self, session: Client, data: &Bytes) -> Result<(), Error> {
         let description = format!("setting {}", self.path);
-        let client = self.ensure_session().await?;
-        let mut register = self.register(&client);
+        let mut register = self.register(&session);
         loop {
             match register.read().await? {
                 Some((_, stat)) => {
-                    if register.compare_and_set(&description, &stat, &data).await? {
+                    if register.compare_and_set(&description, &stat, data).await? {
                         return Ok(());
                     }
                 }
                 // Another client may win the race to create the znode, so the next iteration writes it anyway.
-                None => register.create_if_missing(&data).await?,
+                None => register.create_if_missing(data).await?,
             }
         }
     }
@@ -112,11 +112,19 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// Same as [`SharedValue::set`].
     pub async fn set_if(&self, revision: ValueRevision, value: &T) -> Result<Option<ValueRevision>, Error> {
         let data = self.encode(value)?;
-        let client = self.ensure_session().await?;
-        let mut register = self.register(&client);
+        across_sessions(&self.client, |session| self.set_if_in(session, revision, &data)).await
+    }
+
+    async fn set_if_in(
+        &self,
+        session: Client,
+        revision: ValueRevision,
+        data: &Bytes,
+    ) -> Result<Option<ValueRevision>, Error> {
+        let mut register = self.register(&session);
         let Some((_, stat)) = self.read_at_revision(&register, revision).await? else { return Ok(None) };
         let description = format!("setting {} at version {}", self.path, revision.version);
-        let applied = register.compare_and_set(&description, &stat, &data).await?;
+        let applied = register.compare_and_set(&description, &stat, data).await?;
         Ok(applied.then(|| revision.next()))
     }
 
@@ -150,7 +158,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     pub async fn watch(&self) -> Result<watch::Receiver<Arc<VersionedValue<T>>>, Error> {
         let first = self.get().await?;
         let (sender, receiver) = watch::channel(Arc::new(first));
-        self.client().spawn(changes::forward_to_channel(self.watcher(), sender));
+        self.client.spawn(changes::forward_to_channel(self.watcher(), sender));
         Ok(receiver)
     }
 
@@ -173,29 +181,18 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     }
 
     fn watcher(&self) -> ValueWatcher<T> {
-        ValueWatcher::new(self.client(), self.path.clone(), Arc::clone(&self.codec))
+        ValueWatcher::new(self.client.clone(), self.path.clone(), Arc::clone(&self.codec))
     }
 
     fn register<'a>(&'a self, client: &'a Client) -> CasRegister<'a> {
         CasRegister::new(client, &self.path, self.without_receipts, self.parents)
-    }
-
-    fn client(&self) -> Client {
-        self.client.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Returns a client with a live session. A replacement for an expired client is stored, to keep its session open.
-    async fn ensure_session(&self) -> Result<Client, Error> {
-        let client = ensure_session(&self.client()).await?;
-        self.client.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&client);
-        Ok(client)
     }
 }
 
 impl<T> Clone for SharedValue<T> {
     fn clone(&self) -> Self {
         SharedValue {
-            client: Arc::clone(&self.client),
+            client: self.client.clone(),
             path: self.path.clone(),
             codec: Arc::clone(&self.codec),
             parents: self.parents,

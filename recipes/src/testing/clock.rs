@@ -11,7 +11,8 @@ use super::Result;
 ///
 /// The clock controls client-side timers: a holder's deadline
 /// ([`HeldResource::valid_until`](crate::HeldResource::valid_until)), acquisition timeouts, the client's pings, and
-/// every `tokio::time::sleep` in the program under test.
+/// every `tokio::time::sleep` in the program under test. That applies to the clients of a
+/// [`TestService`](super::TestService), and to any other client that is built with `dedicated_thread(false)`.
 ///
 /// It does not control servers. They time sessions, TTLs and containers by the system clock, even when they are
 /// embedded in the test process. To end a session, use [`TestService::expire`](super::TestService::expire).

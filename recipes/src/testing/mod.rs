@@ -37,6 +37,7 @@
 //! - [`SeededRngGuard`] makes the recipes' random choices reproducible.
 //! - The `container` module, with the `containers` feature, runs servers and ensembles in Docker.
 
+mod client;
 mod clock;
 #[cfg(feature = "containers")]
 pub mod container;

@@ -8,6 +8,7 @@ use menagerie_core::server::ServerId;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
 use uuid::Uuid;
 
+use super::client::builder;
 use super::{FaultProxy, LONG_SESSION_TIMEOUT, Result};
 
 /// The tick time of embedded servers. It is short so that sessions with timeouts below [`LONG_SESSION_TIMEOUT`] can
@@ -133,10 +134,13 @@ impl TestService {
 
     /// Connects a new client with a session timeout of [`LONG_SESSION_TIMEOUT`].
     ///
+    /// The client runs in the test's runtime instead of on a dedicated thread, so that
+    /// [`PausedClockGuard`](super::PausedClockGuard) controls its timers.
+    ///
     /// # Errors
     /// Fails if no session can be established.
     pub async fn client(&self) -> std::result::Result<Client, client::Error> {
-        connect(&self.hosts).await
+        builder(&self.hosts).connect().await
     }
 
     /// Like [`TestService::client`], but connects only to the given member of the embedded ensemble.
@@ -145,7 +149,9 @@ impl TestService {
     /// Fails if the member does not exist or no session can be established.
     pub async fn client_at(&self, member: ServerId) -> Result<Client> {
         let address = self.members().and_then(|ensemble| ensemble.address(member));
-        Ok(connect(&address.ok_or_else(|| format!("there is no embedded member {member}"))?.to_string()).await?)
+        Ok(builder(&address.ok_or_else(|| format!("there is no embedded member {member}"))?.to_string())
+            .connect()
+            .await?)
     }
 
     /// Like [`TestService::client`], but connects through a new [`FaultProxy`], for injecting faults.
@@ -171,7 +177,7 @@ impl TestService {
         let session = session.into().0.ok_or("there is no session to expire")?;
         let mut has_tried = false;
         loop {
-            let takeover = Client::builder().hosts(&self.hosts).session_timeout(LONG_SESSION_TIMEOUT).resume(session);
+            let takeover = builder(&self.hosts).resume(session).single_session();
             let closed = match takeover.connect().await {
                 Ok(takeover) => takeover.close().await,
                 Err(error) => Err(error),
@@ -291,8 +297,4 @@ impl From<Option<SessionCredentials>> for SessionToExpire {
     fn from(session: Option<SessionCredentials>) -> Self {
         SessionToExpire(session)
     }
-}
-
-async fn connect(hosts: &str) -> std::result::Result<Client, client::Error> {
-    Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT).connect().await
 }

@@ -18,6 +18,7 @@ use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialSeries;
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 
 /// The policy for deleting a topic's old messages. Publishers apply it.
 ///
@@ -142,8 +143,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
     pub async fn publish(&self, message: &T) -> Result<(), Error> {
         let payload = self.codec.encode(message).map_err(|source| Error::payload(&self.path, source))?;
         let span = debug_span!("topic.publish", path = self.path);
-        let work = async {
-            let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let payload = &payload;
+        let publish = |client: Client| async move {
             let (messages, receipts) = (self.messages(), format!("{}/receipts", self.path));
             let name = path::join(&messages, MESSAGE_PREFIX);
             let series =
@@ -152,7 +153,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
             let mut once = ExactlyOnceWrite::new(&client, &receipts);
             let mut tail = None;
             loop {
-                match once.commit(&description, |multi| series.append(multi, &name, [&payload], tail.as_ref())).await {
+                match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
                     Ok(created) => break series.renumber_overflowed(created).await?,
                     // The directory's sequence counter has overflowed, or another publisher took the next number.
                     Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
@@ -173,7 +174,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
             }
             Ok(())
         };
-        work.instrument(span).await
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, publish).instrument(span).await
     }
 
     /// Subscribes to the topic, starting at `from`.
@@ -184,14 +186,14 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// # Errors
     /// Returns [`Error::Client`] if the server does not allow listing the messages.
     pub async fn subscribe(&self, from: StartPosition) -> Result<TopicSubscription<T>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         let reader = TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.parents, from).await?;
         Ok(reader.into_subscription())
     }
 
     /// Returns the number of retained messages.
     pub async fn len(&self) -> Result<usize, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         Ok(sorted_messages(children_or_empty(&client, &self.messages()).await?).len())
     }
 

@@ -56,8 +56,8 @@ pub struct TopicMessage<T> {
 
 /// A stream of a topic's messages, created by [`Topic::subscribe`](super::Topic::subscribe).
 ///
-/// A message that cannot be decoded yields [`Error::Payload`], and the stream continues. Any other error ends the
-/// stream. Dropping the stream removes its watch.
+/// A message that cannot be decoded yields [`Error::Payload`], and the stream continues. It also continues
+/// after a session expiry. Any other error ends the stream. Dropping the stream removes its watch.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {

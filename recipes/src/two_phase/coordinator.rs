@@ -18,6 +18,7 @@ use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 
 /// A builder for a two-phase transaction. Call [`CoordinatorBuilder::begin`] to start it.
 ///
@@ -108,15 +109,20 @@ impl CoordinatorBuilder {
             return Err(Error::Invalid(format!("{}: a transaction needs at least one participant", self.path)));
         }
         self.participants.iter().try_for_each(|name| check_name(name))?;
-        let client = ambient::resolve(self.client, &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        across_sessions(&client, |session| self.create_in(session, &client)).await
+    }
+
+    /// Creates the transaction in the session of `client`. The coordinator uses `handle`, and so outlives that session.
+    async fn create_in(&self, client: Client, handle: &Client) -> Result<TwoPhaseCoordinator, Error> {
         let record = TwoPhaseRecord {
             decision: None,
             timeout: self.timeout,
-            participants: self.participants,
-            payload: self.payload,
+            participants: self.participants.clone(),
+            payload: self.payload.clone(),
         };
         let path = path::join(&self.path, &random::guid().to_string());
-        let node = TwoPhaseNode { client: client.clone(), path: path.clone() };
+        let node = TwoPhaseNode { client: handle.clone(), path: path.clone() };
         let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
         let target = CleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
         let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
@@ -208,8 +214,6 @@ impl TwoPhaseCoordinator {
     /// elapses. If another process decides first, this method returns that decision.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] if the session expires. Another client can [resume](super::TwoPhaseTxn::resume) the
-    ///   transaction.
     /// - [`Error::Client`] with `NONODE` if all participants acknowledged the decision, which deletes the transaction,
     ///   before this coordinator could read it. This can happen if another process decided, or if the reply to this
     ///   coordinator's decision was lost. A coordinator that must always learn the outcome should also vote as a
@@ -264,7 +268,6 @@ impl TwoPhaseCoordinator {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction is undecided. Call [`TwoPhaseCoordinator::abort`] first.
-    /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
     pub async fn forget(&self) -> Result<(), Error> {
         let span = debug_span!("tx.forget", path = self.node.path);
@@ -277,7 +280,6 @@ impl TwoPhaseCoordinator {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction is undecided.
-    /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
     ///
     /// # Cancel safety

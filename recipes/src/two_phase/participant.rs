@@ -108,8 +108,6 @@ impl TwoPhaseParticipant {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the participant has already cast a different vote.
-    /// - [`Error::SessionExpired`] if the session expires. Open the participant again to see whether the vote was
-    ///   recorded.
     /// - [`Error::Client`] with `NONODE` if the transaction no longer exists, as for [`TwoPhaseParticipant::decision`].
     ///
     /// # Cancel safety
@@ -161,7 +159,6 @@ impl TwoPhaseParticipant {
     /// If the transaction's timeout elapses first, this participant makes the decision from the votes cast so far.
     ///
     /// # Errors
-    /// - [`Error::SessionExpired`] if the session expires. Open the participant again.
     /// - [`Error::Client`] with `NONODE` if the transaction no longer exists. Either this participant has already
     ///   acknowledged the decision, or the transaction was aborted before it voted.
     ///
@@ -192,7 +189,6 @@ impl TwoPhaseParticipant {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction is undecided.
-    /// - [`Error::SessionExpired`] if the session expires.
     /// - [`Error::Client`] if the server rejects a request.
     ///
     /// # Cancel safety

@@ -161,7 +161,7 @@ impl TwoPhaseTxnHandle {
     /// # Cancel safety
     /// This method is read-only and cancel safe.
     pub async fn unfinished(&self) -> Result<Vec<UnfinishedTxn>, Error> {
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         until_answered(|| client.sync(&self.path)).await?;
         let names = children_or_empty(&client, &self.path).await?;
         let mut found: Vec<(Zxid, UnfinishedTxn)> = Vec::new();
@@ -194,7 +194,7 @@ impl TwoPhaseTxnHandle {
 
     async fn node(&self, id: &str) -> Result<TwoPhaseNode, Error> {
         check_name(id)?;
-        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let client = ambient::select(self.client.clone(), &self.path).await?;
         Ok(TwoPhaseNode { client, path: path::join(&self.path, id) })
     }
 }

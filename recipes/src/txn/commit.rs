@@ -96,7 +96,9 @@ impl TxnCommitter<'_> {
                 Ok(Some(true)) => return Ok(Some(committed(witness))),
                 // Not applied, so retry. If the earlier attempt still arrives, the retry fails its version check.
                 Ok(Some(false)) if !witness_write_failed => {}
-                _ => return Err(indeterminate(plan, cause)),
+                Ok(_) => return Err(indeterminate(plan, cause)),
+                // Report this error instead of the lost reply, because it shows whether the session has ended.
+                Err(error) => return Err(indeterminate(plan, &error)),
             }
         }
     }

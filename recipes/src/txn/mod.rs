@@ -33,7 +33,7 @@
 //! A commit is applied exactly once, even if its reply is lost. Each commit also writes a GUID to a *witness*, an
 //! ephemeral znode owned by the session, conditional on the witness's version. After a lost reply, the witness shows
 //! whether the commit was applied. If the session ends before the witness can be read, the transaction fails with
-//! [`Error::Indeterminate`].
+//! [`Error::Indeterminate`]. After any other session expiry, it continues in the new session.
 //!
 //! # Fencing
 //!
@@ -74,6 +74,7 @@ use tracing::{Instrument, debug, debug_span};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::session::ambient::{self, on_client};
+use crate::session::binding::across_sessions;
 use commit::{CommitOutcome, TxnCommitter};
 
 pub use transaction::TxnContext;
@@ -143,16 +144,22 @@ impl TxnRunner {
         W: Future<Output = Result<R, E>>,
         E: From<Error>,
     {
-        let client = ambient::resolve(self.client.clone(), &self.witnesses).await?;
-        let committer = TxnCommitter { client: &client, witnesses: &self.witnesses };
+        let client = ambient::select(self.client.clone(), &self.witnesses).await?;
         let mut attempt = 0;
         loop {
             let transaction = TxnContext::begin(&client, attempt > 0);
             let result = work(transaction.clone()).instrument(debug_span!("txn.attempt", attempt)).await;
-            let outcome = match &result {
-                Ok(_) => committer.commit(transaction.end()).await?,
-                Err(_) => committer.validate(transaction.end()).await?,
+            let (rw_set, should_commit) = (&transaction.end(), result.is_ok());
+            // Version checks protect the reads, so the commit may use a later session than they did.
+            let finish = |session: Client| async move {
+                let committer = TxnCommitter { client: &session, witnesses: &self.witnesses };
+                if should_commit {
+                    committer.commit(rw_set.clone()).await
+                } else {
+                    committer.validate(rw_set.clone()).await
+                }
             };
+            let outcome = across_sessions(&client, finish).await?;
             let CommitOutcome::Conflict(path) = outcome else { return result };
             attempt += 1;
             debug!(path, attempt, "transaction conflict");

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{self, Client};
 use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::Error;
@@ -65,12 +65,12 @@ impl CommitWitness {
     }
 
     /// Returns whether the multi that wrote `guid` was applied, or `None` if the witness was deleted.
-    pub(super) async fn was_applied(&self, client: &Client, guid: &str) -> Result<Option<bool>, Error> {
+    pub(super) async fn was_applied(&self, client: &Client, guid: &str) -> Result<Option<bool>, client::Error> {
         until_answered(|| client.sync(&self.node.path)).await?;
         match until_answered(|| client.get_data(&self.node.path)).await {
             Ok((data, _)) => Ok(Some(data == guid)),
             Err(error) if error.is_no_node() => Ok(None),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::guard::held::{HeldResource, HoldOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::NamingScheme;
 use crate::session::ambient;
+use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
 
 /// The options for one acquisition.
@@ -42,8 +43,24 @@ impl AcquireOptions {
         WaitTimeout::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
     }
 
+    /// Calls `attempt` with options that are bound to a session, and again in the next session after an expiry.
+    pub(crate) async fn across_sessions<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        mut attempt: impl FnMut(AcquireOptions) -> F,
+    ) -> Result<T, Error> {
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        // A durable contender outlives its session, so a second attempt would wait behind the first.
+        let client = if self.mode.is_ephemeral() { client } else { client.bind_session() };
+        across_sessions(&client, |session| attempt(AcquireOptions { client: Some(session), ..self.clone() })).await
+    }
+
     /// Joins the wait queue.
     pub(crate) async fn enqueue(&self, naming: impl NamingScheme + Clone) -> Result<QueueEntry, Error> {
+        let naming = &naming;
+        self.across_sessions(|options| async move { options.enqueue_once(naming.clone()).await }).await
+    }
+
+    async fn enqueue_once(&self, naming: impl NamingScheme + Clone) -> Result<QueueEntry, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let (directory, payload) = (self.path.clone(), self.payload.clone());
         let parents = self.parents.unwrap_or_else(|| naming.parents());
@@ -53,8 +70,12 @@ impl AcquireOptions {
 
     /// Joins the wait queue and waits until no contender blocks this one.
     pub(crate) async fn wait(&self, naming: impl NamingScheme + Clone) -> Result<HeldResource, Error> {
+        self.across_sessions(|options| options.wait_in_session(naming.clone())).await
+    }
+
+    async fn wait_in_session(self, naming: impl NamingScheme + Clone) -> Result<HeldResource, Error> {
         loop {
-            let mut entry = self.enqueue(naming.clone()).await?;
+            let mut entry = self.enqueue_once(naming.clone()).await?;
             match entry.wait_turn().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
                 Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
@@ -65,7 +86,11 @@ impl AcquireOptions {
 
     /// Acquires the hold if no contender blocks this one. Otherwise leaves the queue and returns `None`.
     pub(crate) async fn try_now(&self, naming: impl NamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
-        let entry = self.enqueue(naming).await?;
+        self.across_sessions(|options| options.try_in_session(naming.clone())).await
+    }
+
+    async fn try_in_session(self, naming: impl NamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
+        let entry = self.enqueue_once(naming).await?;
         if entry.position().await? == 0 {
             return Ok(Some(entry.into_held(self.hold_options)));
         }
@@ -80,7 +105,7 @@ macro_rules! options {
 
         /// Fails with [`Error::Timeout`](crate::Error::Timeout) if the whole acquisition takes longer than `timeout`.
         ///
-        /// By default, the acquisition waits for as long as the session is alive.
+        /// By default, the acquisition waits indefinitely. After a session expiry it joins the end of the queue again.
         pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
             self.options.timeout = Some(timeout);
             self

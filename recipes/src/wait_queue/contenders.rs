@@ -74,9 +74,9 @@ pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl N
 /// [`Election::watch_candidates`](crate::Election::watch_candidates) and
 /// [`Semaphore::watch_holders`](crate::Semaphore::watch_holders).
 ///
-/// Rapid changes may be coalesced. The stream continues across disconnects. It ends after its first error: the session
-/// ended, the path has children from another recipe, or the server rejected a read. Dropping the stream removes its
-/// watch.
+/// Rapid changes may be coalesced. The stream continues across disconnects and session expiry. It ends after its first
+/// error: the client ended, the path has children from another recipe, or the server rejected a read. Dropping the
+/// stream removes its watch.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {

@@ -16,6 +16,7 @@ use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::is_owner;
+use crate::session::binding::across_sessions;
 
 /// The parameters for claiming a single ephemeral znode.
 #[derive(Debug, Clone)]
@@ -37,6 +38,12 @@ pub(crate) struct AcquiredClaim {
 }
 
 impl ExclusiveClaim {
+    /// Like [`ExclusiveClaim::acquire`], but accepts an unbound client, and waits again after a session expiry.
+    pub(crate) async fn acquire_across_sessions(&self, hold_options: HoldOptions) -> Result<AcquiredClaim, Error> {
+        let attempt = |client| async move { ExclusiveClaim { client, ..self.clone() }.acquire(hold_options).await };
+        across_sessions(&self.client, attempt).await
+    }
+
     /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
     pub(crate) async fn acquire(&self, hold_options: HoldOptions) -> Result<AcquiredClaim, Error> {
         let since = Instant::now();

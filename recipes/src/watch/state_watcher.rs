@@ -9,16 +9,14 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use crate::common::error::Error;
-use crate::session::renewal::ensure_session;
 
 /// Reads a value from znodes, and signals when it must be reread.
+///
+/// A session expiry needs no handling: it fires every watch, and the next read goes to the new session.
 pub(crate) trait StateSource: Send + 'static {
     type State: Clone + PartialEq + Send + Sync + 'static;
 
     fn client(&self) -> &Client;
-
-    /// Switches to a new session. The old session's watches are gone.
-    fn switch_session(&mut self, client: Client);
 
     /// Reads the current state, and sets a watch on every znode that it depends on.
     fn read(&mut self) -> impl Future<Output = Result<Self::State, Error>> + Send;
@@ -76,13 +74,6 @@ async fn update_until_error<S: StateSource>(source: &mut S, sender: &watch::Send
         source.changed().await;
         let now = match source.read().await {
             Ok(now) => now,
-            Err(Error::SessionExpired) => match ensure_session(source.client()).await {
-                Ok(client) => {
-                    source.switch_session(client);
-                    continue;
-                }
-                Err(error) => return error,
-            },
             Err(error) => return error,
         };
         sender.send_if_modified(|state| {

@@ -46,8 +46,10 @@ pub(crate) async fn start_with_proxy() -> TestResult<(TestService, Client, Fault
 
 /// Expires the client's session and waits until the client has noticed.
 pub(crate) async fn expire_and_wait(service: &TestService, client: &Client) -> TestResult {
-    service.expire(client).await?;
-    soon("the client sees the session expire", client.states().wait_for(State::is_final)).await?;
+    let session = client.bind_session();
+    soon("the session is established", session.states().wait_for(State::is_connected)).await?;
+    service.expire(&session).await?;
+    soon("the client sees the session expire", session.states().ended()).await?;
     Ok(())
 }
 

@@ -181,7 +181,7 @@ impl ClientLoadWorker {
                 Ok(None) => {}
                 Err(error) => {
                     count_error(&mut stats.errors, &error);
-                    if self.client.state().is_final() {
+                    if self.client.has_ended() {
                         break;
                     }
                     tokio::time::sleep(ERROR_BACKOFF).await;

@@ -203,6 +203,8 @@ async fn stalled(bench_root: &BenchRoot) {
 
 async fn connect(options: &BenchOptions) -> Result<Client, BenchError> {
     let builder = Client::builder().hosts(&options.connect).session_timeout(options::SESSION_TIMEOUT);
+    // An expiry must fail the run, and one session thread would limit the load that many clients can generate.
+    let builder = builder.single_session().dedicated_thread(false);
     let builder = builder.tls_from(options.client_configuration.as_deref());
     let builder = builder.map_err(|error| BenchError::Usage(error.to_string()))?;
     builder.connect().await.map_err(|error| server_error(options, "connect", error))
@@ -221,7 +223,7 @@ mod tests {
     /// Cleanup must time out if the server never comes back.
     #[tokio::test(start_paused = true)]
     async fn cleanup_times_out_without_a_server() {
-        let client = Client::builder().hosts("127.0.0.1:1").seed(1).connect_lazily().unwrap();
+        let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let began = Instant::now();
         clean_up(&client, &BenchRoot::new(&client), &mut InterruptCounter::listen()).await;
         assert_eq!(began.elapsed().as_secs(), CLEANUP_STALL_TIMEOUT.as_secs());

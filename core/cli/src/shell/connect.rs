@@ -57,7 +57,7 @@ pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions) -> 
         states.wait_for(|state| !state.is_connected()).await;
         let Some(UnavailableReason::NoServer { since: Some(since), .. }) = client.unavailable_reason() else {
             // The session is closed or expired. Commands report that themselves, and `connect` may open a new session.
-            if states.changed().await.is_final() {
+            if states.next().await.is_none_or(State::is_session_over) {
                 return std::future::pending().await;
             }
             continue;
@@ -86,7 +86,7 @@ pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> Sh
         match client.unavailable_reason() {
             Some(UnavailableReason::NoServer { .. }) => wait *= 2,
             // The session has ended, so the running command is about to fail on its own.
-            _ if client.state().is_final() => return std::future::pending().await,
+            _ if client.has_ended() => return std::future::pending().await,
             _ => {
                 wait = FIRST_NOTICE_DELAY;
                 continue;

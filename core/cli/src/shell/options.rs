@@ -77,7 +77,9 @@ impl ShellOptions {
     /// # Errors
     /// Fails if the connect string is invalid, or if a JAAS or properties file is unreadable or invalid.
     pub(super) fn connect_lazily(&self) -> Result<Client, ShellError> {
-        let builder = Client::builder().hosts(&self.server).allow_read_only(self.readonly);
+        // As in ZooKeeper's shell, commands fail after an expiry until `connect`, so that a script cannot continue
+        // without its ephemeral znodes and watches.
+        let builder = Client::builder().hosts(&self.server).allow_read_only(self.readonly).single_session();
         let builder = self.credentials()?.apply_to(builder.session_timeout(Duration::from_millis(self.timeout)))?;
         let builder = builder.tls_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
         builder.connect_lazily().map_err(ShellError::usage)

@@ -68,9 +68,7 @@ impl ShellWatches {
     pub(super) fn add_states(&mut self, mut states: StateWatch) {
         let print = self.printer();
         self.tasks.spawn(async move {
-            let mut state = states.current();
-            while !state.is_final() {
-                state = states.changed().await;
+            while let Some(state) = states.next().await {
                 print(PrintedEvent::from_state(state));
             }
         });

@@ -11,8 +11,8 @@ use crate::wire::Stat;
 /// Delay before checking the chroot again after a retryable error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Warns periodically until the chroot exists or the session ends. `first` is the initial `exists` call. Does not keep
-/// the session open.
+/// Warns periodically until the chroot exists or the client ends. `first` is the initial `exists` call. Does not keep
+/// the client open.
 pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<Stat>>) {
     let began = Instant::now();
     // The first check sets no watch, because the chroot almost always exists.
@@ -38,8 +38,7 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
         };
         loop {
             match tokio::time::timeout_at(began + warnings.next(), &mut changed).await {
-                Ok(event) if event.kind.is_final() => return,
-                // The chroot was probably created. Check again.
+                // The chroot was created, or the session has ended. Check again.
                 Ok(_) => break,
                 Err(_) if warnings.take_due(began.elapsed()) => tracing::warn!(
                     chroot,

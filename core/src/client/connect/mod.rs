@@ -1,24 +1,19 @@
 //! Opening and resuming sessions.
 
 pub(crate) mod missing_chroot;
-pub(crate) mod reopen;
 
-use std::sync::{Arc, Mutex};
-
-use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use std::sync::Arc;
 
 use crate::client::error::ErrorCause;
 use crate::client::handle::RequestDefaults;
 use crate::client::net::connect_string;
 use crate::client::net::connector::ServerConnector;
-use crate::client::net::hosts::HostList;
-use crate::client::session::{SessionConfig, SessionSnapshot};
-use crate::client::settings::ReopenSettings;
+use crate::client::session::SessionConfig;
+use crate::client::settings::SessionSettings;
+use crate::client::task::chain::SessionChain;
 use crate::client::task::executor::SessionExecutor;
-use crate::client::task::published::PublishedStatus;
-use crate::client::task::shared::SharedSessionState;
-use crate::client::task::transport;
+use crate::client::task::shared::NewSession;
+use crate::client::task::transport::{self, Renewal};
 use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
 
 #[cfg(feature = "tls")]
@@ -68,16 +63,10 @@ impl ClientBuilder {
     /// Dropping the future closes the session, as does an error. A session to resume is left untouched if no server has
     /// accepted it yet.
     pub async fn connect(self) -> Result<Client, Error> {
-        let executor = SessionExecutor::new(self.dedicated_thread)?;
-        self.connect_in(executor).await
-    }
-
-    /// Like [`ClientBuilder::connect`], but runs the session's tasks on `executor`.
-    pub(crate) async fn connect_in(self, executor: SessionExecutor) -> Result<Client, Error> {
         let wait = self.connect_timeout.unwrap_or(self.session_timeout);
         // If there is a session to resume, the servers are known to exist, so retry refused connections.
         let should_wait = self.waits_for_servers || self.resume.is_some();
-        let client = self.start(executor)?;
+        let client = self.start(Renewal::OnceConnected)?;
         let mut states = client.states();
         let session = async {
             tokio::select! {
@@ -116,7 +105,7 @@ impl ClientBuilder {
         not(feature = "tls"),
         expect(clippy::unnecessary_wraps, reason = "only loading the TLS configuration can fail")
     )]
-    pub(crate) fn build_connector(&self) -> Result<ServerConnector, Error> {
+    fn build_connector(&self) -> Result<ServerConnector, Error> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             let tls = Some(ReloadingConnector::new(tls).map_err(Error::invalid)?);
@@ -132,51 +121,30 @@ impl ClientBuilder {
     /// Fails if the connect string is invalid, the certificates cannot be loaded, there is no current tokio runtime, or
     /// the [dedicated thread](Self::dedicated_thread) cannot be spawned.
     pub fn connect_lazily(self) -> Result<Client, Error> {
-        let executor = SessionExecutor::new(self.dedicated_thread)?;
-        self.start(executor)
+        self.start(Renewal::Always)
     }
 
-    /// Like [`ClientBuilder::connect_lazily`], but runs the session's tasks on `executor`.
-    pub(crate) fn start(self, executor: SessionExecutor) -> Result<Client, Error> {
+    /// Spawns the session task. `renewal` applies to the first session, unless that is to be the only one.
+    fn start(self, renewal: Renewal) -> Result<Client, Error> {
         let (hosts, chroot) = connect_string::parse(&self.hosts)?;
+        // All sessions share this connector, so a renewal reads no certificates and cannot fail.
         let connector = self.build_connector()?;
-        // Settings for `reopen`: it creates a new session instead of resuming, and it waits for the servers because
-        // they are known to exist.
-        let settings = ReopenSettings::new(ClientBuilder { resume: None, waits_for_servers: true, ..self.clone() });
+        let executor = SessionExecutor::new(self.dedicated_thread)?;
         #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]
         let seed = self.seed.unwrap_or_else(|| fastrand::u64(..));
-        let config = SessionConfig {
-            hosts: HostList::new(hosts, seed),
-            session_timeout: self.session_timeout,
-            read_only: self.read_only,
-            resume: self.resume,
-            auths: self.auths,
-            seed,
-        };
-        let session = SessionSnapshot::initial(self.resume, self.session_timeout);
-        let published = PublishedStatus {
-            session,
-            server: None,
-            valid_until: None,
-            disconnected_since: Some(Instant::now().into_std()),
-        };
-        let shared = Arc::new(SharedSessionState {
-            state: watch::Sender::new(State::Connecting),
-            published: Mutex::new(published),
-            failures: watch::Sender::default(),
-            host: Mutex::default(),
-            wait_labels: Arc::default(),
-            clock: self.clock,
-        });
-        let (sender, receiver) = mpsc::unbounded_channel();
-        executor.spawn(transport::run(config, connector, Arc::clone(&shared), receiver));
-        let defaults = RequestDefaults { max_request_bytes: self.max_request_bytes, acl: self.acl };
-        let client = Client::new(shared, sender, chroot, defaults, executor, settings);
+        let ClientBuilder { auths, session_timeout, read_only, resume, acl, max_request_bytes, .. } = self;
+        let mut settings = SessionSettings { hosts, auths, session_timeout, read_only, seed };
+        let first = NewSession::new(SessionConfig { resume, ..settings.next_config() });
+        let chain = Arc::new(SessionChain::new(Arc::clone(&first.shared), settings, self.clock));
+        let renewal = if self.single_session { Renewal::Never } else { renewal };
+        executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));
+        let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };
+        let client = Client::new(chain, chroot, defaults, executor, connector);
         if client.inner.chroot_status.is_some() {
             // Check the chroot before any other call, so that later NONODE errors can name a missing chroot as their
             // cause.
             let chroot_check = client.exists("/");
-            client.spawn(missing_chroot::warn_until_created(client.downgrade(), chroot_check));
+            client.spawn_on_session_thread(missing_chroot::warn_until_created(client.downgrade(), chroot_check));
         }
         Ok(client)
     }

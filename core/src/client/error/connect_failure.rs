@@ -44,8 +44,7 @@ pub enum ConnectFailure {
     /// The server's last zxid, given here, is lower than the client's last seen zxid.
     ///
     /// The data was lost or restored from a backup, or a different ensemble runs at this address. The server refuses
-    /// the session until it catches up, which may never happen. [`Client::reopen`](crate::client::Client::reopen) opens
-    /// a new session that accepts the older data.
+    /// the session until it catches up, which may never happen. A new client accepts the older data.
     Behind(Zxid),
 }
 

@@ -37,6 +37,8 @@ pub(super) enum ErrorCause {
     ConnectionLoss { may_have_applied: bool, reason: Option<Arc<str>> },
     /// A server reported that the session has expired.
     SessionExpired,
+    /// Like `SessionExpired`, for a call through an unbound handle, whose next call goes to a new session.
+    SessionReplaced,
     /// The client was closed.
     Closed,
     /// Authentication failed.
@@ -100,7 +102,7 @@ impl Error {
             ErrorCause::Code { code, .. } | ErrorCause::Multi { code, .. } => Some(*code),
             ErrorCause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
             ErrorCause::NoChroot(_) => Some(ErrorCode::NoNode),
-            ErrorCause::SessionExpired => Some(ErrorCode::SessionExpired),
+            ErrorCause::SessionExpired | ErrorCause::SessionReplaced => Some(ErrorCode::SessionExpired),
             ErrorCause::AuthFailed => Some(ErrorCode::AuthFailed),
             ErrorCause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
             ErrorCause::MalformedReply { .. } | ErrorCause::MalformedText { .. } => Some(ErrorCode::MarshallingError),
@@ -136,8 +138,11 @@ impl Error {
         self.code() == Some(ErrorCode::ConnectionLoss)
     }
 
-    /// Returns `true` if a server reported that the session has expired. Its ephemeral znodes and watches are gone, and
-    /// the client can no longer be used.
+    /// Returns `true` if a server reported that the session has expired. Its ephemeral znodes and watches are gone.
+    /// The call was not applied.
+    ///
+    /// Later calls go to a new session, unless the handle is [bound](crate::client::Client::bind_session) or the client
+    /// has a [single session](crate::client::ClientBuilder::single_session).
     pub fn is_session_expired(&self) -> bool {
         self.code() == Some(ErrorCode::SessionExpired)
     }
@@ -210,7 +215,7 @@ impl Error {
     }
 
     /// Returns `true` if the call may succeed when retried: the connection was lost or refused, the operation timed
-    /// out, or the server is overloaded or read-only.
+    /// out, the server is overloaded or read-only, or the session has expired and the handle has moved to a new one.
     ///
     /// For writes, also check [`Error::may_have_applied`].
     pub fn is_retryable(&self) -> bool {
@@ -218,6 +223,7 @@ impl Error {
             || self.is_refused()
             || self.is_timeout()
             || self.is_read_only()
+            || matches!(self.inner.cause, ErrorCause::SessionReplaced)
             || self.code() == Some(ErrorCode::ThrottledOp)
     }
 
@@ -282,7 +288,7 @@ impl fmt::Display for ErrorCause {
                 f.write_str(if *may_have_applied { "; the write may have been applied" } else { "" })
             }
             ErrorCause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
-            ErrorCause::SessionExpired => write!(f, "the session has expired"),
+            ErrorCause::SessionExpired | ErrorCause::SessionReplaced => write!(f, "the session has expired"),
             ErrorCause::Closed => write!(f, "the client is closed"),
             ErrorCause::AuthFailed => {
                 write!(f, "the credentials were refused: check the scheme, the user and the password, or the JAAS file")

@@ -26,8 +26,8 @@ pub enum UnavailableReason {
         /// The path of the chroot.
         path: String,
     },
-    /// The session has expired, and its ephemeral znodes and watches are gone.
-    /// [`Client::reopen`](crate::client::Client::reopen) opens a new session.
+    /// The session has expired, and its ephemeral znodes and watches are gone. Only a handle that stays with an
+    /// expired session reports this: a [bound](crate::client::Client::bind_session) or single-session one.
     #[non_exhaustive]
     Expired {
         /// Whether the session ended before its timeout could have elapsed. If so, the servers lost their data, a
@@ -57,7 +57,7 @@ pub(crate) fn format_failures(hosts: &[HostFailure]) -> String {
     hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// The active wait labels of a session, with a reference count for each.
+/// The active wait labels of a client, with a reference count for each.
 #[derive(Debug, Default)]
 pub(crate) struct WaitLabels(Mutex<BTreeMap<String, usize>>);
 

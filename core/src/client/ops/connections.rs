@@ -15,8 +15,8 @@ impl Client {
     pub async fn query_cons(&self) -> Option<String> {
         // Connect by IP address, because the host name may also resolve to other members.
         let address = self.status().server?;
-        let name = self.inner.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let connector = self.inner.settings.builder().build_connector().ok()?;
+        let name = self.shared().host.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let connector = &self.inner.connector;
         let stream =
             connector.open(HostPort { host: address.ip().to_string(), port: address.port() }, &name).await.ok()?;
         String::from_utf8(send_command_on(stream, b"cons", MAX_RESPONSE_BYTES).await.ok()?).ok()

@@ -334,6 +334,7 @@ mod tests {
         let operations = [OpCode::Check, OpCode::SetData, OpCode::Delete].map(|op| (op, format!("/app/{op:?}")));
         let chroot = Chroot::root().nested("/app").unwrap();
         CallMeta {
+            follows_renewal: false,
             op: OpCode::Multi,
             path: "".into(),
             write: true,

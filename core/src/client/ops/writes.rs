@@ -85,23 +85,25 @@ impl Client {
 }
 
 impl Client {
-    /// Adds credentials to the session, such as `user:password` for the `digest` scheme.
+    /// Adds credentials to the client, such as `user:password` for the `digest` scheme.
     ///
     /// The credentials are resent after every reconnect, so this call waits through a connection loss instead of
     /// failing. If the server rejects them, the client ends in [`State::AuthFailed`](crate::client::State::AuthFailed).
+    /// Later sessions use them too, even if the current session expires before this call completes.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();
-        self.inner.settings.add_auth(scheme, &credentials);
+        let session = self.inner.chain.add_auth(self.bound.as_ref(), (scheme.to_owned(), credentials.clone()));
         let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials) };
         let special = Some(SpecialRequestKind::Auth);
-        self.submit(
+        self.submit_to(
+            &session,
             OutgoingRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },
             decode_empty,
         )
     }
 
     /// Sets a persistent watch on `path`, which need not exist. [`AddWatchMode::PersistentRecursive`] also watches all
-    /// descendants. The watch lasts until the returned stream is dropped.
+    /// descendants. The watch lasts until the returned stream is dropped or the session ends.
     ///
     /// Requires ZooKeeper 3.6 or later. Servers before 3.9 keep one watch mode per path and client, so a persistent and
     /// a one-shot watch on the same path replace each other.

@@ -34,7 +34,7 @@ impl<T> ClosingState<T> {
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     pub(super) fn close(&mut self, now: SessionTime, responder: Option<T>) {
-        if self.state.is_final() {
+        if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));
         }
         if let Some(closing) = &mut self.closing {
@@ -76,7 +76,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// or has ended.
     pub(super) fn detach(&mut self, responder: Option<T>) {
         let end = if self.closing.is_some() { State::Closed } else { self.state };
-        if end.is_final() {
+        if end.is_session_over() {
             return self.complete(responder, Err(ErrorCause::from_final_state(end)));
         }
         self.finish(State::Closed, true);
@@ -87,7 +87,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     ///
     /// The close request is still retried until the deadline, so that it reaches a server that is restarting.
     pub(super) fn close_in_background(&mut self) {
-        if self.state.is_final() {
+        if self.state.is_session_over() {
             return;
         }
         let Some(ClosingState { deadline, .. }) = self.closing else { return };

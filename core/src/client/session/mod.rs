@@ -80,6 +80,10 @@ pub(super) struct SessionConfig {
     pub(super) resume: Option<SessionCredentials>,
     pub(super) auths: Vec<(String, Secret)>,
     pub(super) seed: u64,
+    /// The highest zxid that the client saw in its previous session. Ignored if the session is resumed.
+    pub(super) last_zxid: Zxid,
+    /// How long to wait before the first connection attempt.
+    pub(super) delay: Duration,
 }
 
 /// An action that the driver must perform.
@@ -134,12 +138,11 @@ impl SessionSnapshot {
     }
 
     /// Returns the snapshot to use until the session task publishes one.
-    pub(super) fn initial(credentials: Option<SessionCredentials>, timeout: Duration) -> Self {
-        let last_zxid = credentials.map_or(Zxid::ZERO, |credentials| credentials.last_zxid);
+    pub(super) fn initial(config: &SessionConfig) -> Self {
         SessionSnapshot {
-            credentials,
-            timeout,
-            last_zxid,
+            credentials: config.resume,
+            timeout: config.session_timeout,
+            last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
             valid_until: None,
             queued: 0,
             outstanding: 0,
@@ -238,9 +241,9 @@ struct PendingControlRequests {
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
-    /// Creates a session and starts connecting to the first host.
+    /// Creates a session and starts connecting to the first host, after the configured delay.
     pub(super) fn new(config: SessionConfig, now: SessionTime) -> Self {
-        let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed } = config;
+        let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
             AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responder: None }
@@ -252,13 +255,13 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             read_only,
             seed,
             state: State::Connecting,
-            connection_state: ConnectionState::Waiting { until: now },
+            connection_state: ConnectionState::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
             is_global: resume.is_some(),
             timeout: session_timeout,
             requested_timeout: session_timeout,
-            last_zxid: resume.map_or(Zxid::ZERO, |resume| resume.last_zxid),
+            last_zxid: resume.map_or(last_zxid, |resume| resume.last_zxid),
             valid_until: None,
             attempts: 0,
             round_began: now,
@@ -279,7 +282,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             closing: None,
             outputs: VecDeque::new(),
         };
-        session.connect_next(now);
+        if delay.is_zero() {
+            session.connect_next(now);
+        }
         session
     }
 
@@ -384,6 +389,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
     }
 
+    pub(super) fn state(&self) -> State {
+        self.state
+    }
+
     /// Returns whether the session has ended. If so, the outputs already queued complete every call and watch.
     pub(super) fn is_ended(&self) -> bool {
         self.connection_state == ConnectionState::Ended
@@ -396,7 +405,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,
-            valid_until: self.valid_until.filter(|_| !self.state.is_final()),
+            valid_until: self.valid_until.filter(|_| !self.state.is_session_over()),
             queued: self.pending.queued(),
             outstanding: self.pending.outstanding(),
             watched_paths: self.watches.paths(),
@@ -463,7 +472,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     fn set_state(&mut self, state: State) {
-        if self.state != state && !self.state.is_final() {
+        if self.state != state && !self.state.is_session_over() {
             tracing::info!(
                 session = format_args!("0x{:x}", self.id),
                 from = ?self.state,

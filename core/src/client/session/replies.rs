@@ -10,7 +10,7 @@ use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
 use crate::client::{ConnectFailure, State};
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
-use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
+use crate::wire::proto::{ConnectResponse, MultiResponse, MultiResult, ReplyHeader, WatcherEvent, xid};
 use crate::wire::{ErrorCode, Zxid, frame};
 
 /// Maximum size of a frame from a server. `jute.maxbuffer` does not limit replies, and a znode may have millions of
@@ -75,7 +75,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
                     self.acknowledge(Some(request.sent_at));
                     self.advance_last_zxid(header.zxid);
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
-                    self.on_reply(request, header.err, reader.rest());
+                    self.on_reply(now, request, header.err, reader.rest());
                 }
                 None => self.drop_connection(now, &format!("reply with xid {xid} is out of order")),
             },
@@ -83,7 +83,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         Ok(())
     }
 
-    fn on_reply(&mut self, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
+    fn on_reply(&mut self, now: SessionTime, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
         let code = ErrorCode::from_i32(err);
         if let Some(watch) = request.watch {
             let outcome = match code {
@@ -102,6 +102,11 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
                 tracing::debug!(%code, "watch not removed from the server");
             }
             _ => {}
+        }
+        if self.closing.is_none() && reports_expiry(code, request.write, &record) {
+            // End the session first, so that the caller finds its successor in place.
+            self.expire(now);
+            return self.complete(request.responder, Err(ErrorCause::SessionExpired));
         }
         let result: RawResult = match code {
             ErrorCode::Ok => Ok(record),
@@ -166,4 +171,15 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.last_zxid = self.last_zxid.max(zxid);
         }
     }
+}
+
+/// Returns whether a reply says that the session has expired. A server sends such replies until it closes the
+/// connection. For a multi, Apache ZooKeeper puts the code in the result of an operation instead of the header.
+fn reports_expiry(code: ErrorCode, is_write: bool, record: &Bytes) -> bool {
+    let is_expiry = |result: &MultiResult| matches!(result, MultiResult::Error { err } if ErrorCode::from_i32(*err) == ErrorCode::SessionExpired);
+    // The reply to a failed multi starts with the opcode −1.
+    let may_be_failed_multi = is_write && record.starts_with(&(-1_i32).to_be_bytes());
+    code == ErrorCode::SessionExpired
+        || may_be_failed_multi
+            && MultiResponse::from_bytes(record).is_ok_and(|multi| multi.results.iter().any(is_expiry))
 }

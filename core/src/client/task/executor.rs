@@ -1,7 +1,11 @@
-//! Runs a session's tasks, either in the runtime that created the client or on a dedicated thread.
+//! Runs a client's tasks, either on dedicated threads or in the runtime that created the client.
+//!
+//! All clients that were created in one runtime share two threads. The *session thread* does their I/O and sends their
+//! heartbeats. The *background thread* runs work that may call application code, such as a codec, and starts on first
+//! use. Both stop when the last client has ended, or when that runtime shuts down.
 
 use std::convert::Infallible;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -10,26 +14,41 @@ use tokio::sync::oneshot;
 
 use crate::client::Error;
 
-/// How long a runtime that is shutting down waits for each session thread. The thread only has to write a close
-/// request, and other tasks cannot block it.
+/// How long a runtime that is shutting down waits for each of the two threads. The session thread only has to write
+/// close requests, and other tasks cannot block it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Spawns the tasks of a session and of any sessions reopened from it.
-#[derive(Debug, Clone)]
+/// The threads of each runtime that has clients.
+static RUNNING: Mutex<Vec<Weak<ClientThreads>>> = Mutex::new(Vec::new());
+
+/// Spawns the tasks of a client.
+#[derive(Debug)]
 pub(crate) struct SessionExecutor {
+    /// The runtime of the session task.
     runtime: Handle,
-    /// Keeps the dedicated thread alive, if there is one.
-    thread: Option<Arc<SessionThreadHandle>>,
+    /// Keeps the dedicated threads alive, if the client uses them.
+    threads: Option<Arc<ClientThreads>>,
 }
 
-/// Handle to the dedicated thread. Dropping it stops the thread.
+/// The threads that the clients of one runtime share.
 #[derive(Debug)]
-struct SessionThreadHandle {
-    _keep_alive: oneshot::Sender<Infallible>,
+struct ClientThreads {
+    /// The runtime that created the clients.
+    parent: Handle,
+    session: RuntimeThread,
+    /// Holds `None` if the thread could not be spawned.
+    background: OnceLock<Option<RuntimeThread>>,
+}
+
+/// A thread with its own runtime. Dropping this handle stops the thread.
+#[derive(Debug)]
+struct RuntimeThread {
+    runtime: Handle,
+    keep_alive: oneshot::Sender<Infallible>,
 }
 
 /// Guard held by a task in the runtime that created the client. When that runtime shuts down, dropping the guard stops
-/// the session thread, so an exiting program closes its sessions.
+/// a dedicated thread, so an exiting program closes its sessions.
 struct ShutdownGuard {
     /// Dropping this sender stops the thread.
     stop_tx: Option<oneshot::Sender<Infallible>>,
@@ -46,37 +65,81 @@ impl Drop for ShutdownGuard {
 }
 
 impl SessionExecutor {
-    /// Creates an executor on the current runtime or on a new dedicated thread.
+    /// Creates an executor on the current runtime or on that runtime's dedicated threads.
     ///
     /// # Errors
-    /// Fails if there is no current runtime or the thread cannot be spawned.
+    /// Fails if there is no current runtime or the session thread cannot be spawned.
     pub(crate) fn new(dedicated_thread: bool) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(Error::invalid)?;
-        if dedicated_thread {
-            return spawn_dedicated(&runtime)
-                .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")));
+        if !dedicated_thread {
+            return Ok(SessionExecutor { runtime, threads: None });
         }
-        Ok(SessionExecutor { runtime, thread: None })
+        let threads = ClientThreads::of(runtime)
+            .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
+        Ok(SessionExecutor { runtime: threads.session.runtime.clone(), threads: Some(threads) })
     }
 
-    /// Spawns `work`, which runs until it completes or the runtime shuts down.
+    /// Spawns `work` beside the session task. It runs until it completes or the runtime shuts down.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let thread = self.thread.clone();
-        drop(self.runtime.spawn(async move {
+        self.spawn_on(&self.runtime, work);
+    }
+
+    /// Like [`SessionExecutor::spawn`], but uses the background thread if the client has dedicated threads.
+    pub(crate) fn spawn_background(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let background = self.threads.as_ref().and_then(|threads| threads.background());
+        self.spawn_on(background.unwrap_or(&self.runtime), work);
+    }
+
+    fn spawn_on(&self, runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
+        let threads = self.threads.clone();
+        drop(runtime.spawn(async move {
             work.await;
-            drop(thread);
+            drop(threads);
         }));
     }
 }
 
+impl ClientThreads {
+    /// Returns the threads of `parent`, and spawns the session thread if it is not running.
+    fn of(parent: Handle) -> io::Result<Arc<Self>> {
+        let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+        running.retain(|threads| threads.strong_count() > 0);
+        // Skip stopped threads, because tokio may reuse the ID of a runtime that has shut down.
+        let is_usable = |threads: &Arc<Self>| threads.parent.id() == parent.id() && !threads.session.has_stopped();
+        if let Some(threads) = running.iter().filter_map(Weak::upgrade).find(is_usable) {
+            return Ok(threads);
+        }
+        let session = spawn_thread("menagerie-session", &parent)?;
+        let threads = Arc::new(ClientThreads { parent, session, background: OnceLock::new() });
+        running.push(Arc::downgrade(&threads));
+        Ok(threads)
+    }
+
+    /// Returns the runtime of the background thread, or `None` if that thread cannot be spawned.
+    fn background(&self) -> Option<&Handle> {
+        let thread = self.background.get_or_init(|| {
+            spawn_thread("menagerie-background", &self.parent)
+                .inspect_err(|error| tracing::warn!(%error, "cannot spawn the background thread; using the session's"))
+                .ok()
+        });
+        thread.as_ref().map(|thread| &thread.runtime)
+    }
+}
+
+impl RuntimeThread {
+    fn has_stopped(&self) -> bool {
+        self.keep_alive.is_closed()
+    }
+}
+
 /// Spawns a thread with its own runtime. The thread stops when `parent` shuts down, at the latest.
-fn spawn_dedicated(parent: &Handle) -> io::Result<SessionExecutor> {
+fn spawn_thread(name: &str, parent: &Handle) -> io::Result<RuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
     let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();
     let (done_tx, done_rx) = mpsc::channel::<Infallible>();
     let (exited_tx, exited_rx) = oneshot::channel::<Infallible>();
-    thread::Builder::new().name("menagerie-session".to_owned()).spawn(move || {
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Create and drop the runtime on this thread, because tokio forbids dropping one in an async context.
         let runtime = match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
@@ -90,7 +153,7 @@ fn spawn_dedicated(parent: &Handle) -> io::Result<SessionExecutor> {
                 _ = stop_rx => {}
             }
         });
-        // Dropping the runtime drops the session task, which sends `closeSession`.
+        // Dropping the runtime drops the session tasks, which send `closeSession`.
         drop(runtime);
         drop((done_tx, exited_tx));
     })?;
@@ -100,5 +163,5 @@ fn spawn_dedicated(parent: &Handle) -> io::Result<SessionExecutor> {
         let _ended = exited_rx.await;
         drop(guard);
     }));
-    Ok(SessionExecutor { runtime, thread: Some(Arc::new(SessionThreadHandle { _keep_alive: keep_alive_tx })) })
+    Ok(RuntimeThread { runtime, keep_alive: keep_alive_tx })
 }

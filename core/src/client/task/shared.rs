@@ -1,16 +1,19 @@
 //! State and channels shared by client handles and the session task.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-use super::clock::SleepClock;
 use super::completion::CallCompletion;
 use super::event_queue::WatchEventQueue;
+use super::extensions::Extensions;
 use super::published::PublishedStatus;
-use crate::client::error::unavailable::WaitLabels;
+use crate::client::HostFailure;
+use crate::client::error::ErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::{HostFailure, State};
+use crate::client::session::{SessionConfig, SessionSnapshot};
+use crate::client::state::StateSender;
 
 /// The concrete command type that the session task receives.
 pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQueue>>;
@@ -19,15 +22,58 @@ pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQue
 /// limiting their number.
 pub(crate) type CommandSender = mpsc::UnboundedSender<DriverCommand>;
 
-/// State that the session task publishes to client handles.
+/// The session task's end of a [`CommandSender`].
+pub(crate) type CommandReceiver = mpsc::UnboundedReceiver<DriverCommand>;
+
+/// One session, as client handles see it.
 #[derive(Debug)]
 pub(crate) struct SharedSessionState {
-    pub(crate) state: watch::Sender<State>,
+    /// Each session has its own channel, so a command can never reach another session.
+    pub(crate) commands: CommandSender,
+    pub(crate) state: StateSender,
     pub(crate) published: Mutex<PublishedStatus>,
     /// The last connection failure of each host.
     pub(crate) failures: watch::Sender<Vec<HostFailure>>,
     /// Host name of the latest connection, as in the connect string.
     pub(crate) host: Mutex<String>,
-    pub(crate) wait_labels: Arc<WaitLabels>,
-    pub(crate) clock: SleepClock,
+    pub(crate) extensions: Extensions,
+}
+
+/// A session that accepts commands, but that the session task has not started yet.
+pub(crate) struct NewSession {
+    pub(crate) config: SessionConfig,
+    pub(crate) shared: Arc<SharedSessionState>,
+    pub(crate) commands: CommandReceiver,
+}
+
+impl NewSession {
+    pub(crate) fn new(config: SessionConfig) -> Self {
+        let (sender, commands) = mpsc::unbounded_channel();
+        let published = PublishedStatus {
+            session: SessionSnapshot::initial(&config),
+            server: None,
+            valid_until: None,
+            disconnected_since: Some(Instant::now().into_std()),
+        };
+        let shared = SharedSessionState {
+            commands: sender,
+            state: StateSender::new(),
+            published: Mutex::new(published),
+            failures: watch::Sender::default(),
+            host: Mutex::default(),
+            extensions: Extensions::default(),
+        };
+        NewSession { config, shared: Arc::new(shared), commands }
+    }
+}
+
+impl SharedSessionState {
+    pub(crate) fn published(&self) -> PublishedStatus {
+        *self.published.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the cause that calls fail with once this session has ended.
+    pub(crate) fn end_cause(&self) -> ErrorCause {
+        ErrorCause::from_final_state(self.state.get())
+    }
 }

@@ -1,5 +1,5 @@
 //! The session task. It owns the stream and the timer, feeds the `ClientSession` state machine and executes its
-//! outputs.
+//! outputs. After an expiry it continues with the client's next session.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,19 +10,20 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
 
+use super::chain::SessionChain;
 use super::clock::SleepAwareInstant;
 use super::completion::CallCompletion;
 use super::event_queue::WatchEventQueue;
 use super::published::PublishedStatus;
-use super::shared::{DriverCommand, SharedSessionState};
+use super::shared::{CommandReceiver, NewSession, SharedSessionState};
+use crate::client::State;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{CallResponder, SessionTime, WatchSink};
-use crate::client::session::{ClientSession, SessionConfig, SessionOutput, SessionSnapshot};
+use crate::client::session::{ClientSession, SessionOutput, SessionSnapshot};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -35,55 +36,44 @@ const MAX_PARALLEL_ATTEMPTS: usize = 16;
 /// Maximum number of commands handled per event-loop iteration, so that socket I/O is not starved.
 const MAX_COMMANDS_PER_ITERATION: usize = 4096;
 
-/// Runs a session until it ends.
-pub(crate) async fn run(
-    config: SessionConfig,
+/// Which expiries make the client start a new session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    Always,
+    /// Only the expiry of a session that this client has been connected to. `ClientBuilder::connect` reports any other.
+    OnceConnected,
+    Never,
+}
+
+/// Returns the task that runs a client's sessions, starting with `first`, until the client ends.
+///
+/// The driver is created before the first poll, so that dropping the task ends the client even if it never ran.
+pub(crate) fn run(
+    first: NewSession,
+    chain: Arc<SessionChain>,
     connector: ServerConnector,
-    shared: Arc<SharedSessionState>,
-    mut commands: mpsc::UnboundedReceiver<DriverCommand>,
-) {
-    let mut driver = SessionDriver::new(config, connector, shared);
-    let mut timer = Box::pin(tokio::time::sleep_until(driver.start));
-    let mut has_handles = true;
-    loop {
-        driver.adjust_for_sleep();
-        for _ in 0..MAX_COMMANDS_PER_ITERATION {
-            let Ok(command) = commands.try_recv() else { break };
-            driver.session.handle(driver.now(), command);
-        }
-        driver.drain_outputs();
-        if driver.session.is_ended() {
-            break;
-        }
-        driver.fill_write_buffer();
-        driver.arm_timer(timer.as_mut());
-        tokio::select! {
-            biased;
-            event = driver.stream_state.next_event(&driver.out, &mut driver.input) => driver.on_io_event(event),
-            result = next_probe_result(&mut driver.probe) => match result {
-                ProbeResult::Writable(is_writable) => driver.session.on_writable_probe(driver.now(), is_writable),
-                ProbeResult::State(state) => driver.session.on_state_probe(state),
-            },
-            () = timer.as_mut() => driver.session.handle_timeout(driver.now()),
-            command = commands.recv(), if has_handles => match command {
-                Some(command) => driver.session.handle(driver.now(), command),
-                // All handles and watches were dropped. The last handle sent `Close`, so the session ends when the
-                // close completes or times out.
-                None => has_handles = false,
-            },
+    renewal: Renewal,
+) -> impl Future<Output = ()> + Send + use<> {
+    let mut next = Some(Box::new(SessionDriver::new(first, chain, connector, renewal)));
+    async move {
+        while let Some(mut driver) = next {
+            driver.run().await;
+            next = driver.successor.take();
         }
     }
-    commands.close();
-    while let Ok(command) = commands.try_recv() {
-        driver.session.handle(driver.now(), command);
-    }
-    driver.drain_outputs();
 }
 
 /// I/O driver that connects a `ClientSession` to its stream, buffers and clock.
 struct SessionDriver {
     session: ClientSession<CallCompletion, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
+    commands: CommandReceiver,
+    chain: Arc<SessionChain>,
+    renewal: Renewal,
+    /// The driver of the next session, once this one has expired.
+    successor: Option<Box<SessionDriver>>,
+    /// How long the session waits before its first connection attempt.
+    delay: Duration,
     start: Instant,
     /// Total system sleep that `start` has already been adjusted for.
     slept: Duration,
@@ -124,12 +114,18 @@ enum IoEvent {
 }
 
 impl SessionDriver {
-    fn new(config: SessionConfig, connector: ServerConnector, shared: Arc<SharedSessionState>) -> Self {
+    fn new(session: NewSession, chain: Arc<SessionChain>, connector: ServerConnector, renewal: Renewal) -> Self {
+        let NewSession { config, shared, commands } = session;
         SessionDriver {
-            slept: shared.clock.slept(),
+            slept: Duration::ZERO,
             connector,
+            delay: config.delay,
             session: ClientSession::new(config, SessionTime::ZERO),
             shared,
+            commands,
+            chain,
+            renewal,
+            successor: None,
             start: Instant::now(),
             stream_state: StreamState::Down(Vec::new()),
             out: BytesMut::new(),
@@ -140,9 +136,57 @@ impl SessionDriver {
         }
     }
 
+    /// Runs the session until it ends.
+    async fn run(&mut self) {
+        // Start the clock here, because the runtime that created the driver may have a different one.
+        (self.start, self.slept) = (Instant::now(), self.chain.clock.slept());
+        let mut timer = Box::pin(tokio::time::sleep_until(self.start));
+        loop {
+            self.adjust_for_sleep();
+            for _ in 0..MAX_COMMANDS_PER_ITERATION {
+                let Ok(command) = self.commands.try_recv() else { break };
+                self.session.handle(self.now(), command);
+            }
+            self.drain_outputs();
+            if self.session.is_ended() {
+                return;
+            }
+            self.fill_write_buffer();
+            self.arm_timer(timer.as_mut());
+            tokio::select! {
+                biased;
+                event = self.stream_state.next_event(&self.out, &mut self.input) => self.on_io_event(event),
+                result = next_probe_result(&mut self.probe) => match result {
+                    ProbeResult::Writable(is_writable) => self.session.on_writable_probe(self.now(), is_writable),
+                    ProbeResult::State(state) => self.session.on_state_probe(state),
+                },
+                () = timer.as_mut() => self.session.handle_timeout(self.now()),
+                // The channel stays open, because `shared` holds a sender. The last handle sends `Close` instead.
+                Some(command) = self.commands.recv() => self.session.handle(self.now(), command),
+            }
+        }
+    }
+
+    /// Installs the client's next session if this one has just expired.
+    fn renew_if_expired(&mut self) {
+        if self.session.state() != State::Expired {
+            return;
+        }
+        let snapshot = self.session.snapshot();
+        match std::mem::replace(&mut self.renewal, Renewal::Never) {
+            Renewal::Never => return,
+            Renewal::OnceConnected if snapshot.connections == 0 => return,
+            Renewal::OnceConnected | Renewal::Always => {}
+        }
+        tracing::info!(expired = format_args!("0x{:x}", snapshot.id()), "starting a new session");
+        let next = self.chain.renew(snapshot.last_zxid, self.now().saturating_sub(self.delay));
+        let driver = SessionDriver::new(next, Arc::clone(&self.chain), self.connector.clone(), Renewal::Always);
+        self.successor = Some(Box::new(driver));
+    }
+
     /// Moves `start` back by any new system sleep, so that session time keeps pace with the servers.
     fn adjust_for_sleep(&mut self) {
-        let slept = self.shared.clock.slept();
+        let slept = self.chain.clock.slept();
         if let Some(start) = self.start.checked_sub(slept.saturating_sub(self.slept)) {
             (self.start, self.slept) = (start, slept);
         }
@@ -155,6 +199,7 @@ impl SessionDriver {
     /// Executes all of the session's outputs. Publishes the status first, so that a caller sees it as soon as its call
     /// completes.
     fn drain_outputs(&mut self) {
+        self.renew_if_expired();
         self.publish();
         while let Some(output) = self.session.poll_output() {
             match output {
@@ -177,7 +222,11 @@ impl SessionDriver {
                     tracing::warn!(session, waited_s = waited.as_secs(), "reconnected to a server after an outage");
                 }
                 SessionOutput::State(state) => {
-                    self.shared.state.send_replace(state);
+                    self.shared.state.set(state);
+                    match self.successor {
+                        Some(_) => self.chain.state.report_renewal(),
+                        None => self.chain.publish(state),
+                    }
                 }
                 SessionOutput::Complete(responder, result) => responder.complete(result),
                 SessionOutput::Notify(watcher, event) => watcher.notify(event),
@@ -209,7 +258,7 @@ impl SessionDriver {
             hosts = unavailable::format_failures(&self.shared.failures.borrow()),
             last_seen_zxid = %snapshot.last_zxid,
             queued_requests = snapshot.queued,
-            waiting_for = self.shared.wait_labels.summary(),
+            waiting_for = self.chain.wait_labels.summary(),
             "cannot connect to any server; still retrying"
         );
     }
@@ -283,7 +332,8 @@ impl SessionDriver {
     }
 }
 
-/// If the runtime drops the task early, closes the session and completes every call and watch so that none hangs.
+/// Completes every remaining call and watch, so that none hangs. If the runtime drops the task early, also closes the
+/// session.
 impl Drop for SessionDriver {
     fn drop(&mut self) {
         if let StreamState::Open(stream) = &mut self.stream_state
@@ -292,6 +342,12 @@ impl Drop for SessionDriver {
             stream.write_before_close(&self.out);
         }
         self.session.abort();
+        // Publish the last state before closing the channel, because a failed send reports that state.
+        self.drain_outputs();
+        self.commands.close();
+        while let Ok(command) = self.commands.try_recv() {
+            self.session.handle(self.now(), command);
+        }
         self.drain_outputs();
     }
 }

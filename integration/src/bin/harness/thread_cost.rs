@@ -40,7 +40,7 @@ pub(crate) async fn run(args: &ThreadCostArgs) -> TestResult {
         ServerProcess::start_with(ServerSoftware::Menagerie(binary(CargoProfile::Release)?), &[("tickTime", "10000")])?;
     let builder = Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT);
     let sessions =
-        [("shared", builder.clone().connect().await?), ("dedicated", builder.dedicated_thread().connect().await?)];
+        [("shared", builder.clone().dedicated_thread(false).connect().await?), ("dedicated", builder.connect().await?)];
     let kinds = [TimedOperation::Exists, TimedOperation::Lock]
         .into_iter()
         .flat_map(|operation| TASKS.map(|tasks| (operation, tasks)));

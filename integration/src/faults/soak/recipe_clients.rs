@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use menagerie_core::client::Client;
-use menagerie_recipes::{Lock, LossPolicy, ensure_session};
+use menagerie_recipes::{Lock, LossPolicy};
 use tokio::task::JoinSet;
 
 use crate::TestResult;
@@ -64,7 +64,7 @@ async fn contend(mut actor: RecipeActor, scenario: Box<dyn RecipeScenario>, firs
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        let outcome = match ensure_session(&actor.client).await {
+        let outcome = match actor.client.current_session() {
             Ok(client) => {
                 actor.client = client;
                 tolerate(scenario.act(&actor).await).map_err(|failure| failure.to_string())

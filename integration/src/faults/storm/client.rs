@@ -8,13 +8,12 @@
 //! - `rest`: clients end these sessions and run a final pass, in which they use each recipe once without faults.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use menagerie_core::client::Client;
-use menagerie_recipes::ensure_session;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::scenarios::actor::RecipeActor;
@@ -133,28 +132,24 @@ async fn run_session(
     mut rng: fastrand::Rng,
 ) {
     let time = Duration::from_millis(rng.u64(SESSION_TIMEOUT_MS));
-    let mut builder = Client::builder().hosts(&config.hosts).session_timeout(time);
-    if rng.u8(..4) == 0 {
-        builder = builder.dedicated_thread();
-    }
+    let builder = Client::builder().hosts(&config.hosts).session_timeout(time).dedicated_thread(rng.bool());
     let client = loop {
         if let Ok(client) = builder.clone().connect().await {
             break client;
         }
     };
-    let latest_client = Mutex::new(client.clone());
     let task = |task: usize| {
         // Every task gets a unique actor number. The first task uses the client's own number.
         let (number, rng) = (number + task * config.actors, rng.fork());
         let (client, journal) = (client.clone(), journal.clone());
-        run_scenarios(RecipeActor::new(number, config.actors, client, journal, rng), &scenarios, &latest_client)
+        run_scenarios(RecipeActor::new(number, config.actors, client, journal, rng), &scenarios)
     };
     tokio::select! {
         _all = join_all((0..TASKS_PER_CLIENT).map(task)) => {}
         () = config.wait_for_file(CANCEL_FILE) => {}
     }
     config.wait_for_file(FINAL_PASS_FILE).await;
-    drop(latest_client);
+    drop(client);
 }
 
 /// Completes after `time`, unless the `calm` file exists by then, in which case it never completes.
@@ -165,11 +160,10 @@ async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
     }
 }
 
-/// Runs random scenarios in a loop. Stores the current client in `latest_client`, which keeps the session open after
-/// this future is dropped.
-async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios, latest_client: &Mutex<Client>) {
+/// Runs random scenarios in a loop, each in the session that is current when it starts.
+async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
     loop {
-        match ensure_session(&actor.client).await {
+        match actor.client.current_session() {
             Ok(client) => actor.client = client,
             Err(error) => {
                 return actor
@@ -177,7 +171,6 @@ async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios, late
                     .record("client", HistoryEvent::Violation(format!("cannot open a new session: {error}")));
             }
         }
-        latest_client.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&actor.client);
         let scenario = &scenarios[actor.random_below(scenarios.len())];
         actor.journal.record(scenario.name(), HistoryEvent::StepStarted);
         if let Err(error) = tolerate(scenario.act(&actor).await) {

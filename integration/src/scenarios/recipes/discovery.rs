@@ -8,6 +8,7 @@ use menagerie_core::wire::txn::Txn;
 use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType};
 
 use super::prelude::*;
+use crate::scenarios::failure::require_unless_timed_out;
 
 const NAME: &str = "discovery";
 const BASE: &str = "/discovery";
@@ -39,7 +40,7 @@ impl RecipeScenario for DiscoveryScenario {
         actor.idle(300).await;
         match actor.random_below(4) {
             0 => drop(registration),
-            1 => actor.maybe_cancel(60, async { require(registration.unregister().await) }).await?,
+            1 => actor.maybe_cancel(60, async { require_unless_timed_out(registration.unregister().await) }).await?,
             _ => actor.stash(registration),
         }
         Ok(())
@@ -118,7 +119,8 @@ async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>>
 
 async fn update(actor: &RecipeActor, registration: &RegistrationGuard<i64>, payload: i64) -> ScenarioResult {
     actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
-    let update = async { require(registration.update(|instance| instance.payload = Some(payload)).await) };
+    let update =
+        async { require_unless_timed_out(registration.update(|instance| instance.payload = Some(payload)).await) };
     tolerate(actor.maybe_cancel(60, update).await).map(drop)
 }
 

@@ -37,7 +37,8 @@ impl RecipeScenario for DoubleBarrierScenario {
             return Ok(());
         }
         // An actor whose session has ended is no longer a participant, so its return from `leave` proves nothing.
-        let is_participant = |(): &()| (!actor.journal.has_fact(SESSION_ENDED, actor.client.session_id())).then_some(0);
+        let session = inside.client().session_id();
+        let is_participant = |(): &()| (!actor.journal.has_fact(SESSION_ENDED, session)).then_some(0);
         let subject = format!("{round}/leave");
         actor.maybe_cancel(1_500, actor.record_call(&subject, (id, 0), inside.leave(), is_participant)).await
     }

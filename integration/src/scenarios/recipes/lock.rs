@@ -159,7 +159,7 @@ async fn hold_durable(actor: &RecipeActor, guard: LockGuard) -> ScenarioResult {
         let _ = guard.client().close().await;
     }
     actor.unstash::<DurableLockClaim>();
-    if guard.client().state().is_final() {
+    if guard.client().has_ended() {
         actor.stash(DurableLockClaim::Certain);
         return Ok(());
     }

@@ -11,6 +11,7 @@ use menagerie_recipes::PersistentNode;
 use menagerie_recipes::persistent_node::PersistentNodeKind;
 
 use super::prelude::*;
+use crate::scenarios::failure::require_unless_timed_out;
 
 const NAME: &str = "presence";
 const PATH: &str = "/presence";
@@ -106,10 +107,10 @@ async fn unstash_or_start(actor: &RecipeActor) -> ScenarioResult<TrackedPersiste
     Ok(TrackedPersistentNode { node, data: id.to_string() })
 }
 
-/// Sets new data on the node. No fault may fail the call, and a cancelled call must take effect too.
+/// Sets new data on the node. A call that is cancelled or times out must take effect too.
 async fn update(actor: &RecipeActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
-    let set = async { require(tracked.node.set(tracked.data.clone()).await) };
+    let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
         actor.journal.record_fact(NAME, format!("{} {}", tracked.node.path(), tracked.data));
     }
@@ -138,7 +139,7 @@ async fn wait_for_data(actor: &RecipeActor, tracked: &TrackedPersistentNode) -> 
 
 async fn remove_and_verify(actor: &RecipeActor, tracked: TrackedPersistentNode) -> ScenarioResult {
     let path = tracked.node.path().to_owned();
-    actor.maybe_cancel(60, async { require(tracked.node.remove().await) }).await?;
+    actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;
     ensure!(data.is_none(), "{path} was withdrawn, but still exists with {data:?}");
     Ok(())

@@ -55,7 +55,7 @@ impl RecipeScenario for BuggyLockScenario {
     }
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
-        let (client, journal, id) = (&actor.client, &actor.journal, actor.journal.id());
+        let (client, journal, id) = (&actor.client.bind_session(), &actor.journal, actor.journal.id());
         let (path, token) = self.acquire(client).await.map_err(|error| ScenarioFailure::Aborted(error.to_string()))?;
         journal.record("lock", HistoryEvent::Held { id, token, share: 1, until: i64::MAX });
         journal.record("lock", HistoryEvent::Session { id, session: client.session_id() });
@@ -122,7 +122,7 @@ impl BuggyLockScenario {
 
     /// Deletes all of this session's lock znodes. The real recipe achieves the same by other means.
     async fn clean_up(&self, client: &Client) {
-        while !client.state().is_final() {
+        while !client.has_ended() {
             let Ok(()) = client.sync(DIRECTORY).await else { continue };
             let Ok(names) = client.get_children(DIRECTORY).await else { continue };
             let mut must_retry = false;

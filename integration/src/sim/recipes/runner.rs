@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, ClientBuilder};
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::frame;
 use menagerie_recipes::testing::SeededRngGuard;
@@ -206,7 +206,8 @@ impl RecipeSimRun {
     ) -> Result<RecipeSimReport, SimViolation> {
         let mut tasks = JoinSet::new();
         for number in 0..options.actors {
-            tasks.spawn(run_actor(Arc::clone(&scenario), self.actor(number, options)?));
+            let (actor, builder) = self.actor(number, options)?;
+            tasks.spawn(run_actor(Arc::clone(&scenario), actor, builder));
         }
         let mut actors = Vec::new();
         while let Some(joined) = tasks.join_next().await {
@@ -229,7 +230,7 @@ impl RecipeSimRun {
         .await?;
         self.eventually("no watch leaks", || self.check_no_watches()).await?;
         for client in clients {
-            // This fails for an expired session, which has ended anyway.
+            // The check below reports a session that this fails to close.
             let _ = client.close().await;
         }
         self.eventually("sessions end", || match self.world().oracle.sessions().len() {
@@ -252,15 +253,17 @@ impl RecipeSimRun {
         outcome.or_else(|failure| violated(self.now_ms(), RECIPE_INVARIANT, failure.to_string()))
     }
 
-    fn actor(&self, number: usize, options: &RecipeSimOptions) -> Result<RecipeActor, SimViolation> {
+    /// Returns an actor, and the builder of its client.
+    fn actor(&self, number: usize, options: &RecipeSimOptions) -> Result<(RecipeActor, ClientBuilder), SimViolation> {
         let mut rng = fastrand::Rng::with_seed(options.seed ^ ((number as u64 + 1) << 32));
         let hosts: Vec<String> = (1..=options.voters + options.observers).map(|id| format!("member:{id}")).collect();
         let timeout = Duration::from_millis([1_000, 2_000, 3_000][rng.usize(..3)]);
         let builder = Client::builder().hosts(hosts.join(",")).session_timeout(timeout).seed(rng.u64(..));
-        let builder = builder.connector(self.network.connector(number));
+        let builder = builder.connector(self.network.connector(number)).dedicated_thread(false);
         let client = builder.clone().connect_lazily();
         let client = client.or_else(|error| violated(0, "a client starts", error.to_string()))?;
-        Ok(RecipeActor::new(number, options.actors, client, self.journal.for_client(format!("actor-{number}")), rng))
+        let journal = self.journal.for_client(format!("actor-{number}"));
+        Ok((RecipeActor::new(number, options.actors, client, journal, rng), builder))
     }
 
     /// Repeats a check until it passes. Reports a violation of `invariant` once [`CLEANUP_TIMEOUT_MS`] has elapsed.
@@ -288,38 +291,40 @@ impl RecipeSimRun {
 }
 
 /// Runs an actor through the fault phase and the settle phase.
-async fn run_actor(scenario: Arc<dyn RecipeScenario>, mut actor: RecipeActor) -> ScenarioResult<RecipeActor> {
+async fn run_actor(
+    scenario: Arc<dyn RecipeScenario>,
+    mut actor: RecipeActor,
+    builder: ClientBuilder,
+) -> ScenarioResult<RecipeActor> {
     let required = scenario.required_paths(actor.actors);
     while tolerate(actor.create_all(&required).await)?.is_none() {
-        prepare_step(&mut actor).await;
+        prepare_step(&mut actor, &builder).await?;
     }
     while !actor.faults_are_over() {
         tolerate(scenario.act(&actor).await)?;
-        prepare_step(&mut actor).await;
+        prepare_step(&mut actor, &builder).await?;
     }
     actor.is_settling = true;
     while tolerate(scenario.settle(&actor).await)?.is_none() {
-        prepare_step(&mut actor).await;
+        prepare_step(&mut actor, &builder).await?;
     }
     Ok(actor)
 }
 
 async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeActor) -> ScenarioResult {
     while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish(actor).await)?.is_none() {
-        prepare_step(actor).await;
+        actor.idle(100).await;
     }
     Ok(())
 }
 
-/// Sleeps for a random time, and opens a new session if the actor's last one has ended.
-async fn prepare_step(actor: &mut RecipeActor) {
+/// Sleeps for a random time, and starts a new client if the last step closed the actor's, as a restart would.
+async fn prepare_step(actor: &mut RecipeActor, builder: &ClientBuilder) -> ScenarioResult {
     actor.idle(100).await;
-    while actor.client.state().is_final() {
-        match actor.client.reopen().await {
-            Ok(client) => actor.client = client,
-            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
-        }
+    if actor.client.has_ended() {
+        actor.client = require(builder.clone().connect_lazily())?;
     }
+    Ok(())
 }
 
 impl RecipeSimState {

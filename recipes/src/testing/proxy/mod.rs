@@ -13,7 +13,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{LONG_SESSION_TIMEOUT, Result};
+use super::Result;
+use super::client::builder;
 
 /// A connection failure to inject at the next request that has a given opcode.
 ///
@@ -121,7 +122,7 @@ impl FaultProxy {
     /// # Errors
     /// Fails if no session can be established.
     pub async fn client(&self) -> std::result::Result<Client, client::Error> {
-        Client::builder().hosts(self.hosts()).session_timeout(LONG_SESSION_TIMEOUT).connect().await
+        builder(&self.hosts()).connect().await
     }
 
     /// Closes all current connections. New connections are still accepted.

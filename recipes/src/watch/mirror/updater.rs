@@ -18,7 +18,7 @@ use super::snapshot::{CacheEntries, CacheEntry, CacheSnapshot, descendants};
 use super::{DecodeFn, MirrorState};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
-use crate::session::renewal::ensure_session;
+use crate::session::binding::next_session;
 
 /// The maximum number of concurrent read requests.
 const MAX_CONCURRENT_READS: usize = 128;
@@ -65,12 +65,13 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         }
     }
 
-    async fn follow(&self, mut client: Client) -> Error {
+    async fn follow(&self, client: Client) -> Error {
+        let mut session = client.bind_session();
         loop {
             let end = tokio::select! {
                 biased;
-                never = self.report_suspensions(client.states()) => match never {},
-                end = self.follow_session(&client) => end,
+                never = self.report_suspensions(session.states()) => match never {},
+                end = self.follow_session(&session) => end,
             };
             self.suspend();
             match end {
@@ -78,8 +79,8 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
                 Err(error) if !error.is_session_expired() => return error.into(),
                 Err(_expired) => {}
             }
-            client = match ensure_session(&client).await {
-                Ok(client) => client,
+            session = match next_session(&client) {
+                Ok(next) => next,
                 Err(error) => return error,
             };
         }
@@ -91,7 +92,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
             if !states.wait_for(|state| !state.is_connected()).await.is_connected() {
                 self.suspend();
             }
-            if states.wait_for(client::State::is_connected).await.is_final() {
+            if states.wait_for(client::State::is_connected).await.is_session_over() {
                 std::future::pending::<()>().await;
             }
         }

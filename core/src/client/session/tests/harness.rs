@@ -126,6 +126,8 @@ impl SessionHarness {
     pub(super) fn with(hosts: u16, change: impl FnOnce(&mut SessionConfig)) -> Self {
         let hosts = (1..=hosts).map(|port| HostPort { host: "h".into(), port }).collect();
         let mut config = SessionConfig {
+            last_zxid: Zxid::ZERO,
+            delay: Duration::ZERO,
             hosts: HostList::new(hosts, 1),
             session_timeout: TIMEOUT,
             read_only: false,

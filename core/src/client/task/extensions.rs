@@ -1,0 +1,22 @@
+//! A map from types to values, in which libraries attach their state to a client or a session.
+
+use std::any::{Any, TypeId};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Holds at most one value of each type.
+#[derive(Debug, Default)]
+pub(crate) struct Extensions(Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>);
+
+impl Extensions {
+    /// Returns the value of type `T`, creating it with `init` on first use.
+    pub(crate) fn get_or_init<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
+        let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(value) = values.get(&TypeId::of::<T>()).cloned().and_then(|value| value.downcast().ok()) {
+            return value;
+        }
+        let value = Arc::new(init());
+        values.insert(TypeId::of::<T>(), Arc::clone(&value) as Arc<dyn Any + Send + Sync>);
+        value
+    }
+}
