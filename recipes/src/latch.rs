@@ -19,6 +19,7 @@
 //! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. To reuse the latch, delete this
 //!   znode after all waiters have returned; a waiter that has not returned yet waits for the new count. Each decrement
 //!   also creates a short-lived ephemeral child `_r_<uuid>`, which detects a repeated write.
+//! * **Cost.** Concurrent decrements through one client share one read and two writes.
 //! * **Testing.** Tested with lost replies and disconnects.
 
 use std::pin::Pin;
@@ -30,10 +31,10 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
+use crate::reliable_write::combined::CombinedRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
-use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
 
 /// A countdown latch that any process can decrement or wait for.
@@ -85,22 +86,11 @@ impl Latch {
     /// If the future is dropped, the count may or may not have been decremented.
     pub async fn count_down(&self) -> Result<u32, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        across_sessions(&client, |session| self.count_down_in(session)).await
-    }
-
-    async fn count_down_in(&self, client: Client) -> Result<u32, Error> {
-        let mut register = CasRegister::new(&client, &self.path, false, self.parents);
-        let description = format!("count down {}", self.path);
-        loop {
-            let Some((data, stat)) = register.read().await? else {
-                register.create_if_missing(&encode(self.count)).await?;
-                continue;
-            };
-            let Some(remaining) = self.decode(&data)?.checked_sub(1) else { return Ok(0) };
-            if register.compare_and_set(&description, &stat, &encode(remaining)).await? {
-                return Ok(remaining);
-            }
-        }
+        let register =
+            CombinedRegister { client, path: self.path.clone(), without_receipts: false, parents: self.parents };
+        let decrement = |data: &Bytes| Some(encode(parse(data)?.checked_sub(1)?));
+        let before = register.update(format!("count down {}", self.path), encode(self.count), decrement).await?;
+        Ok(self.decode(&before)?.saturating_sub(1))
     }
 
     /// Returns the remaining count. The value may be stale if the connected server lags behind the leader.
@@ -136,9 +126,13 @@ impl Latch {
     }
 
     fn decode(&self, data: &Bytes) -> Result<u32, Error> {
-        let number = std::str::from_utf8(data).ok().and_then(|digits| digits.parse().ok());
-        number.ok_or_else(|| Error::Malformed { path: self.path.clone(), detail: "expected a count in decimal digits" })
+        parse(data)
+            .ok_or_else(|| Error::Malformed { path: self.path.clone(), detail: "expected a count in decimal digits" })
     }
+}
+
+fn parse(data: &[u8]) -> Option<u32> {
+    std::str::from_utf8(data).ok()?.parse().ok()
 }
 
 fn encode(count: u32) -> Bytes {

@@ -77,6 +77,9 @@
 //! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
 //! | [`master_worker`] | Each task has exactly one result, even if the master or workers crash | – | Each state transition is one multi | Continues in a new session; tasks are reassigned | Crashes, session expiry |
 //!
+//! Types from other crates that appear in the API, such as [`Bytes`], [`Acl`] and [`Stat`], are re-exported here, so an
+//! application needs no direct dependency on `bytes` or `menagerie-core`.
+//!
 //! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later. To test your program against a server that
 //! drops connections and replies, enable the `testing` feature and see the
 //! [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing) module.
@@ -123,6 +126,7 @@ mod watch;
 
 pub use async_trait::async_trait;
 pub use barrier::Barrier;
+pub use bytes::{self, Bytes};
 pub use cache::Cache;
 pub use common::codec;
 pub use common::error::LossReason;
@@ -141,7 +145,9 @@ pub use lock::Lock;
 pub use menagerie_core::client::{self, Client};
 #[cfg(feature = "tls")]
 pub use menagerie_core::security::tls::TlsConfig;
-pub use menagerie_core::wire::CreateMode;
+pub use menagerie_core::wire::path::PathError;
+pub use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, Stat, Zxid};
+pub use menagerie_core::{security, wire};
 pub use migration::Migration;
 pub use node_keeper::spec::{NodeStatus, OnConflict};
 pub use partition::Partition;

@@ -13,12 +13,13 @@
 //! # Guarantees
 //!
 //! The limiter behaves like a token bucket: it allows a burst of `count` permits and then grants permits at an even
-//! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Permits are
-//! granted in the order in which the server processes the requests.
+//! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Callers of
+//! [`RateLimit::acquire`] on one client are served in order. There is no order between clients.
 //!
 //! # Failure handling
 //!
-//! A permit is never returned, even if its caller dies or stops waiting. A lost reply never consumes a second permit.
+//! A permit is taken only once it is available, so a caller that stops waiting or dies consumes nothing. A permit that
+//! was taken is never returned. A lost reply never consumes a second permit.
 //!
 //! # Fencing
 //!
@@ -27,7 +28,8 @@
 //!
 //! # Cost
 //!
-//! Each permit costs one read and two writes. This suits tens of permits per second, not thousands.
+//! Taking permits costs one read and two writes. Concurrent callers on one client share these requests, even if they
+//! use separate handles. While no permit is available, each waiting client reads once per permit.
 //!
 //! # Znode layout
 //!
@@ -38,6 +40,7 @@
 //!
 //! Tested with lost replies and contention.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,18 +48,24 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Stat;
 
 use crate::common::error::Error;
+use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
+use crate::session::combiner::{self, Callers};
 
 /// The minimum interval between permits, which is the resolution of the stored timestamp.
 const MIN_INTERVAL: Duration = Duration::from_micros(1);
 
 /// The maximum period, chosen so that adding it to the server's time cannot overflow.
 const MAX_PERIOD: Duration = Duration::from_hours(24 * 365 * 100);
+
+/// The maximum random delay that is added to a wait. Without it, the client with the lowest latency would get every
+/// permit.
+const MAX_JITTER: Duration = Duration::from_millis(100);
 
 /// A rate limit that is shared across processes. All of them must use the same `count` and `per`.
 ///
@@ -97,19 +106,17 @@ impl RateLimit {
         self
     }
 
-    /// Reserves the next permit and waits until it is due.
+    /// Waits until a permit is available, and takes it.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if `count` is 0, the rate exceeds one permit per microsecond, or `per` exceeds 100 years.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the permit may still be consumed.
+    /// Dropping the future while it waits consumes no permit. If the write that takes its permit was already sent, the
+    /// permit goes to the next waiting caller on this client, if there is one.
     pub async fn acquire(&self) -> Result<(), Error> {
-        if let Some(wait) = self.reserve(Duration::MAX).await? {
-            tokio::time::sleep(wait).await;
-        }
-        Ok(())
+        self.request(true).await.map(drop)
     }
 
     /// Takes a permit if one is available now. Otherwise returns `false` and consumes nothing.
@@ -117,11 +124,10 @@ impl RateLimit {
     /// # Errors
     /// Same as [`RateLimit::acquire`].
     pub async fn try_acquire(&self) -> Result<bool, Error> {
-        Ok(self.reserve(Duration::ZERO).await?.is_some())
+        self.request(false).await
     }
 
-    /// Reserves the next permit if it is due within `max_wait`, and returns the time until it is due.
-    async fn reserve(&self, max_wait: Duration) -> Result<Option<Duration>, Error> {
+    async fn request(&self, may_wait: bool) -> Result<bool, Error> {
         let interval = self.per.checked_div(self.count).filter(|each| *each >= MIN_INTERVAL && self.per <= MAX_PERIOD);
         let interval = interval.ok_or_else(|| {
             Error::Invalid(format!(
@@ -130,16 +136,53 @@ impl RateLimit {
             ))
         })?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        across_sessions(&client, |session| self.reserve_in(session, interval, max_wait)).await
+        let request = |session: Client| async move {
+            let options = format!("{} {:?} {:?} {may_wait}", self.count, self.per, self.parents);
+            let start = |callers| self.clone().serve(session.clone(), callers, interval, may_wait);
+            combiner::call(&session, &self.path, options, (), start).await
+        };
+        across_sessions(&client, request).await
     }
 
-    async fn reserve_in(
+    /// Grants permits to `callers` in order. If there are too few, the other callers wait or are refused.
+    async fn serve(self, client: Client, callers: Callers<(), bool>, interval: Duration, may_wait: bool) -> Infallible {
+        loop {
+            callers.oldest().await;
+            let mut batch_end = callers.next_id();
+            let taken = self.take_available(&client, &callers, interval, &mut batch_end).await;
+            // A caller that arrived after the clock was read must not get a permit from before its call.
+            let reply_to_oldest = |count: usize, reply: Result<bool, Error>| {
+                for id in callers.oldest_ids(count).into_iter().take_while(|id| *id < batch_end) {
+                    callers.reply(id, reply.clone());
+                }
+            };
+            match taken {
+                Ok((granted, wait)) => {
+                    reply_to_oldest(granted, Ok(true));
+                    if !may_wait && !wait.is_zero() {
+                        reply_to_oldest(usize::MAX, Ok(false));
+                    } else if !wait.is_zero() {
+                        let max_jitter = (interval / 2).min(self.per / 10).min(MAX_JITTER);
+                        let jitter = Duration::from_micros(random::below(max_jitter.as_micros() as u64));
+                        // If the session ends first, the next read reports that.
+                        drop(tokio::time::timeout(wait + jitter, client.states().ended()).await);
+                    }
+                }
+                Err(error) => reply_to_oldest(usize::MAX, Err(error)),
+            }
+        }
+    }
+
+    /// Takes one permit for each waiting caller, as far as permits are available now. Returns the number taken and the
+    /// time until the next one is available. Sets `batch_end` to the id of the first caller that was not considered.
+    async fn take_available(
         &self,
-        client: Client,
+        client: &Client,
+        callers: &Callers<(), bool>,
         interval: Duration,
-        max_wait: Duration,
-    ) -> Result<Option<Duration>, Error> {
-        let mut register = CasRegister::new(&client, &self.path, false, self.parents);
+        batch_end: &mut u64,
+    ) -> Result<(usize, Duration), Error> {
+        let mut register = CasRegister::new(client, &self.path, false, self.parents);
         let description = format!("acquiring a permit from {}", self.path);
         loop {
             let Some((data, stat)) = register.read().await? else {
@@ -147,15 +190,16 @@ impl RateLimit {
                 continue;
             };
             let granted_until = self.decode(&data)?;
-            let Some(now) = self.now(&client, &data, &stat).await? else { continue };
-            let next = granted_until.max(now) + interval;
-            // Allow a burst: reservations may run up to one period ahead of the clock without waiting.
-            let wait = next.saturating_sub(now + self.per);
-            if wait > max_wait {
-                return Ok(None);
-            }
-            if register.compare_and_set(&description, &stat, &encode(next)).await? {
-                return Ok(Some(wait));
+            *batch_end = callers.next_id();
+            let Some(now) = self.now(client, &data, &stat).await? else { continue };
+            // Allow a burst: grants may run up to one period ahead of the clock.
+            let (start, horizon) = (granted_until.max(now), now + self.per);
+            let available = horizon.saturating_sub(start).as_nanos() / interval.as_nanos();
+            let waiting = callers.oldest_ids(available.min(self.count.into()) as usize);
+            let taken = waiting.partition_point(|id| *id < *batch_end);
+            let next = start + interval * taken as u32;
+            if taken == 0 || register.compare_and_set(&description, &stat, &encode(next)).await? {
+                return Ok((taken, (next + interval).saturating_sub(horizon)));
             }
         }
     }

@@ -39,7 +39,7 @@ async fn started_update_completes_after_its_future_is_dropped() -> TestResult {
 }
 
 /// Waits for the next event and returns a short description of it.
-async fn next_event(events: &mut CacheEventStream<ServiceInstance<u32>>) -> TestResult<String> {
+async fn next_event(events: &mut CacheEventStream<std::sync::Arc<ServiceInstance<u32>>>) -> TestResult<String> {
     let event = soon("an event arrives", events.next()).await?.ok_or("no more events")?;
     Ok(match event {
         Ok(CacheEvent::Added(node)) => format!("+{}", node.value.id),
@@ -52,7 +52,10 @@ async fn next_event(events: &mut CacheEventStream<ServiceInstance<u32>>) -> Test
     })
 }
 
-async fn events_until(events: &mut CacheEventStream<ServiceInstance<u32>>, wanted: &str) -> TestResult<Vec<String>> {
+async fn events_until(
+    events: &mut CacheEventStream<std::sync::Arc<ServiceInstance<u32>>>,
+    wanted: &str,
+) -> TestResult<Vec<String>> {
     let mut received = Vec::new();
     while received.last().is_none_or(|last| last != wanted) {
         received.push(
@@ -352,5 +355,17 @@ async fn resolver_handles_late_and_undecodable_instances() -> TestResult {
     events_until(&mut events, "+1").await?;
     drop(registration);
     events_until(&mut events, "-1").await?;
+    Ok(())
+}
+
+/// Regression test: a resolver without a payload type could not decode instances that have a payload.
+#[tokio::test]
+async fn resolver_without_a_payload_type_ignores_payloads() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let base = service.path("services");
+    let instance = ServiceInstance::new("web").port(80).payload(vec!["rack 1".to_owned()]);
+    let _registration = ServiceRegistry::at(&base).on(&client).register(instance).await?;
+    let web = ServiceResolver::<()>::at(&base, "web").on(&client).await?;
+    assert_eq!(web.pick().ok_or("no instance")?.port, Some(80));
     Ok(())
 }

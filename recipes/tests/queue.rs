@@ -289,9 +289,9 @@ async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     let waiting = queue(&client, &path, QueueLayout::Native).bounded(LIMIT, false);
     let late = waiting.put(&"late".to_owned()).timeout(Duration::from_millis(100)).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
-    let before = proxy.request_count(OpCode::GetChildren2);
+    let before = proxy.request_count(OpCode::AddWatch);
     let put = tokio::spawn(waiting.put(&"waited".to_owned()).into_future());
-    wait_for_child_watches(&proxy, &client, before, 1).await?;
+    wait_for_requests(&proxy, OpCode::AddWatch, before + 1).await?;
     take(&refusing).await?.ack().await?;
     soon("the blocked put completes", put).await???;
     assert_eq!(waiting.len().await?, LIMIT);
@@ -574,6 +574,36 @@ async fn stream_prefetches_and_releases_undelivered_items() -> TestResult {
     assert_eq!(drain_synced(&client, &own_queue).await?, ["c", "d"]);
     second.ack().await?;
     assert!(own_queue.is_empty().await?);
+    Ok(())
+}
+
+/// Regression test: prefetching counted as a delivery, so one bad item sent untouched ones to the dead letters.
+#[tokio::test]
+async fn prefetched_items_are_not_charged_a_delivery() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("queue");
+    let (jobs, locks) = (queue(&client, &path, QueueLayout::Native).max_deliveries(2), format!("{path}/locks"));
+    put(&jobs, &["bad", "a", "b", "c"]).await?;
+    for attempt in 1..=2 {
+        let mut stream = jobs.clone().prefetch(16).into_stream();
+        let bad = soon("the bad item is delivered", stream.next()).await?.ok_or("stream ended")??;
+        assert_eq!((bad.payload().as_str(), bad.attempt()), ("bad", attempt));
+        wait_for_children(&service, &locks, 4).await?;
+        drop((bad, stream));
+        wait_for_children(&service, &locks, 0).await?;
+        client.sync("/").await?;
+    }
+    assert_eq!(client.get_children(&format!("{path}/items")).await?.len(), 4);
+    let mut stream = jobs.clone().prefetch(16).into_stream();
+    for (expected, fault) in [("a", None), ("b", Some(ProxyFault::BeforeReply(OpCode::Multi))), ("c", None)] {
+        proxy.inject_all(fault);
+        let job = soon("an untouched item is delivered", stream.next()).await?.ok_or("stream ended")??;
+        assert_eq!((job.payload().as_str(), job.attempt()), (expected, 1));
+        assert_eq!(client.exists(job.item()).await?.ok_or("no item")?.version, 1, "the delivery is recorded");
+        assert!(job.is_valid());
+        job.ack().await?;
+    }
+    assert_eq!(jobs.dead_letters().await?.len(), 1);
     Ok(())
 }
 

@@ -184,6 +184,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
         assert_eq!(delivery.payload(), "after");
         delivery.ack().await?;
         // Reconnect again, this time with an item that was put during the partition.
+        drop(consumer);
         let consumer = queue(&client, &path, layout);
         let before = proxy.request_count(OpCode::GetChildren2);
         let waiter = tokio::spawn({
@@ -218,6 +219,7 @@ async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestRe
     drop(held);
     let delivery = soon("the waiter gets the item", waiter).await???;
     delivery.ack().await?;
+    drop(consumer);
     let before = proxy.request_count(OpCode::GetChildren2);
     let consumer = queue(&client.bind_session(), &path, QueueLayout::Curator);
     let waiter = tokio::spawn(async move { consumer.take().await });

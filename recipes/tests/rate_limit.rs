@@ -77,3 +77,32 @@ async fn invalid_limit_is_rejected() -> TestResult {
     }
     Ok(())
 }
+
+/// Regression test: a wait that timed out kept its permit, so 5 calls got through where 30 were allowed.
+#[tokio::test]
+async fn abandoned_waits_consume_no_permits() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("limit");
+    let limit = RateLimit::at(&path, 1, HOUR).on(&client);
+    limit.acquire().await?;
+    let granted_until = client.get_data(&path).await?.0;
+    for _ in 0..3 {
+        assert!(tokio::time::timeout(Duration::from_millis(100), limit.acquire()).await.is_err());
+    }
+    assert_eq!(client.get_data(&path).await?.0, granted_until);
+    Ok(())
+}
+
+#[tokio::test]
+async fn try_acquire_does_not_wait_behind_a_waiting_caller() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let limit = RateLimit::at(service.path("limit"), 1, HOUR).on(&client);
+    limit.acquire().await?;
+    let try_twice = async { Ok::<_, Error>(limit.try_acquire().await? || limit.try_acquire().await?) };
+    tokio::select! {
+        biased;
+        acquired = limit.acquire() => return Err(format!("the limit was exceeded: {acquired:?}").into()),
+        tried = soon("`try_acquire` returns", try_twice) => assert!(!tried??),
+    }
+    Ok(())
+}

@@ -39,3 +39,14 @@ async fn finished_streams_can_be_polled_again() -> TestResult {
     assert_fused("the queue delivery stream ends", queue.into_stream()).await?;
     assert_fused("the task status stream ends", task.status()).await
 }
+
+/// Regression test: an application needed `bytes` and `menagerie-core` as dependencies to name types in the API.
+#[tokio::test]
+async fn types_in_the_api_are_reexported() -> TestResult {
+    use menagerie_recipes::{Acl, Bytes, Stat, Zxid};
+    let (_service, client) = start_with_client().await?;
+    let (_, stat): (Bytes, Stat) = client.get_data("/").await?;
+    let (acl, _): (Vec<Acl>, Stat) = client.get_acl("/").await?;
+    assert_eq!((stat.czxid, acl), (Zxid(0), Acl::open()));
+    Ok(())
+}

@@ -13,6 +13,7 @@ use super::net::connector::ServerConnector;
 use super::session::request::{QueuedRequest, SessionCommand, SpecialRequestKind, WatchId, WatchKind, WatchRequest};
 use super::task::chain::SessionChain;
 use super::task::chroot_state::ChrootStatus;
+use super::task::close_delay::CloseDelay;
 use super::task::completion::CallCompletion;
 use super::task::event_queue::WatchEventQueue;
 use super::task::executor::SessionExecutor;
@@ -243,6 +244,9 @@ impl Client {
     /// Earlier calls complete first, and later calls fail with [`Error::is_closed`]. Closing a closed client does
     /// nothing. Dropping the last clone of a client closes it in the same way.
     ///
+    /// Pending cleanup, such as the release of a dropped durable lock, gets up to five seconds to finish first. The
+    /// client still accepts calls during that time. See [`Client::delay_close`].
+    ///
     /// # Errors
     /// Fails with [`Error::is_connection_loss`] if no server confirms within one round of all hosts, or at most the
     /// session timeout. The client is closed regardless. While its runtime is running, it keeps trying in the
@@ -252,7 +256,8 @@ impl Client {
     /// Dropping the future does not cancel the close.
     pub async fn close(&self) -> Result<(), Error> {
         let (completion, receiver) = CallCompletion::channel(self.trace(OpCode::CloseSession, ""));
-        self.inner.chain.close(Some(completion));
+        let chain = Arc::clone(&self.inner.chain);
+        self.inner.executor.after_close_delays(move || chain.close(Some(completion)));
         let result = receiver.await;
         // If the session expired before it saw the close, its successor is about to end.
         self.inner.chain.state.subscribe().ended().await;
@@ -260,6 +265,14 @@ impl Client {
             Ok(Ok(_)) | Err(_) => Ok(()),
             Ok(Err(cause)) => Err(Error::for_call(cause, OpCode::CloseSession, "")),
         }
+    }
+
+    /// Postpones the closing of this client until the returned guard is dropped, but by at most five seconds.
+    ///
+    /// Hold the guard in [spawned](Client::spawn) work that deletes persistent znodes. It delays [`Client::close`], and
+    /// also the shutdown of the runtime that created the client if the client has a dedicated thread.
+    pub fn delay_close(&self) -> CloseDelay {
+        self.inner.executor.delay_close()
     }
 
     /// Shuts down this client without closing its session, and returns the credentials for [`Client::resume`].

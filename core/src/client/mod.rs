@@ -69,6 +69,7 @@ pub use ops::options::{CreateOptions, Version};
 pub use ops::walk::{TreeWalk, VisitedNode};
 pub use state::{SessionCredentials, State, StateWatch};
 pub use status::SessionStatus;
+pub use task::close_delay::CloseDelay;
 pub use watch::{OneshotWatch, PersistentWatch};
 
 pub use crate::wire::AddWatchMode;

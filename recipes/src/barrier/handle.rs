@@ -137,10 +137,12 @@ impl BarrierHandle {
             match client.delete(&self.path, Version::Any).await {
                 Ok(()) => return Ok(true),
                 Err(error) if error.is_no_node() => return Ok(may_be_lifted),
-                Err(error) if error.is_retryable() => may_be_lifted |= error.may_have_applied(),
+                Err(error) if error.is_retryable() => {
+                    may_be_lifted |= error.may_have_applied();
+                    retry::pause_after(&error).await;
+                }
                 Err(error) => return Err(error.into()),
             }
-            tokio::time::sleep(retry::RETRY_DELAY).await;
             // If an earlier attempt deleted the barrier, a retry must not delete one that was raised since.
             if may_be_lifted && self.current_czxid(&client).await? != Some(czxid) {
                 return Ok(true);

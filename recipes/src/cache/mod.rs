@@ -43,7 +43,7 @@
 //! - One persistent watch, regardless of the number of znodes. The cache never writes.
 //! - Memory for every cached znode.
 //! - One read per change, and one read per znode after each reconnect.
-//! - While a snapshot or an event stream is alive, each batch of changes copies the path index, but not the znodes.
+//! - Time per change that is logarithmic in the number of znodes. Snapshots share their unchanged parts.
 //!
 //! # Limitations
 //!

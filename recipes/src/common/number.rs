@@ -4,7 +4,7 @@
 //! negative one if other creates are in flight, so names no longer give an order. Zxids still do. Children created
 //! after the overflow are therefore ordered by a *synthetic* number derived from a zxid.
 
-use menagerie_core::wire::Zxid;
+use menagerie_core::wire::{Stat, Zxid};
 
 /// The sort key of a sequential znode: either the server's sequence number or a synthetic one.
 pub(crate) type SequenceNumber = u128;
@@ -65,10 +65,16 @@ pub(crate) fn short_synthetic_number(czxid: Zxid) -> u64 {
     SYNTHETIC_BASE + czxid.0.unsigned_abs()
 }
 
-/// Returns how many sequence numbers were skipped between the expected number `next` and the actual `number`. Returns 0
-/// after the counter has overflowed, because synthetic numbers are not consecutive.
+/// Returns how many numbers of the server's counter were skipped between the expected number `next` and the actual
+/// `number`. Synthetic numbers are not consecutive, so they are not counted.
 pub(crate) fn count_between(next: SequenceNumber, number: SequenceNumber) -> u32 {
-    if is_from_counter(number) { u32::try_from(number.saturating_sub(next)).unwrap_or(u32::MAX) } else { 0 }
+    number.min(COUNTER_MAX).saturating_sub(next) as u32
+}
+
+/// Returns the number of children that were ever created under a znode, which is the next number of its counter.
+pub(crate) fn children_created(parent: &Stat) -> SequenceNumber {
+    // `cversion` counts creates and deletes, and `num_children` is their difference.
+    SequenceNumber::from(parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2)
 }
 
 /// Returns the sequence suffix for a znode that replaces the one with suffix `digits` and this `czxid`, and keeps its

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use menagerie_core::client::{Call, Client, Error};
+use menagerie_core::wire::ErrorCode;
 use tokio::time::Instant;
 
 /// The delay between retries. The client already holds requests back while it is disconnected, so this only prevents a
 /// tight loop against a server that fails requests immediately.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// The delay before a request that a read-only or overloaded server has refused is repeated. Such a state lasts.
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// The upper limit of the exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -60,6 +64,12 @@ impl ResettingBackoff {
     }
 }
 
+/// Waits before the retry of a request that failed with the retryable `error`.
+pub(crate) async fn pause_after(error: &Error) {
+    let is_refusal = error.is_read_only() || error.code() == Some(ErrorCode::ThrottledOp);
+    tokio::time::sleep(if is_refusal { REFUSAL_DELAY } else { RETRY_DELAY }).await;
+}
+
 /// Retries an idempotent request until it succeeds or fails with a non-retryable error, such as session expiry.
 pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Result<T, Error> {
     await_or_retry(call(), call).await
@@ -70,7 +80,7 @@ pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Resu
 pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl FnMut() -> Call<T>) -> Result<T, Error> {
     loop {
         match in_flight.await {
-            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => pause_after(&error).await,
             answered => return answered,
         }
         in_flight = resend();

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
-use menagerie_core::wire::{Stat, Zxid};
 
 use super::CounterLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
+use crate::reliable_write::combined::CombinedRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
-use crate::session::binding::across_sessions;
 
 /// A distributed integer, stored in one znode, that any number of processes can update.
 ///
@@ -98,7 +97,7 @@ impl Counter {
     /// Returns [`Error::Malformed`] if the znode's data does not match the counter's layout.
     pub async fn get(&self) -> Result<i64, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        match self.register(&client).read().await? {
+        match CasRegister::new(&client, &self.path, true, self.parents).read().await? {
             Some((data, _)) => self.layout.decode(&self.path, &data),
             None => Ok(0),
         }
@@ -114,9 +113,8 @@ impl Counter {
     /// # Cancel safety
     /// If the future is dropped, the addition may or may not be applied.
     pub async fn add(&self, amount: i64) -> Result<CounterUpdate, Error> {
-        let fits = |sum: &i64| self.layout.encode(&self.path, *sum).is_ok();
-        let add = |pre: i64| pre.checked_add(amount).filter(fits).ok_or_else(|| overflow_error(&self.path));
-        self.update(&format!("adding {amount} to {}", self.path), add).await?
+        let description = format!("adding {amount} to {}", self.path);
+        self.update(description, move |pre| pre.checked_add(amount)).await?.ok_or_else(|| overflow_error(&self.path))
     }
 
     /// Sets the counter to `number`, regardless of its current value.
@@ -124,7 +122,8 @@ impl Counter {
     /// # Errors
     /// Same as [`Counter::add`].
     pub async fn set(&self, number: i64) -> Result<CounterUpdate, Error> {
-        self.update(&format!("setting {} to {number}", self.path), |_| Ok::<_, Error>(number)).await?
+        let description = format!("setting {} to {number}", self.path);
+        self.update(description, move |_| Some(number)).await?.ok_or_else(|| overflow_error(&self.path))
     }
 
     /// Sets the counter to `number` if its current value is `expected`.
@@ -135,61 +134,22 @@ impl Counter {
     /// Same as [`Counter::add`].
     pub async fn compare_and_set(&self, expected: i64, number: i64) -> Result<Option<CounterUpdate>, Error> {
         let description = format!("changing {} from {expected} to {number}", self.path);
-        Ok(self.update(&description, |pre| if pre == expected { Ok(number) } else { Err(()) }).await?.ok())
+        self.update(description, move |pre| (pre == expected).then_some(number)).await
     }
 
-    /// Runs a compare-and-swap loop, with `next` computing the new value from the current one.
-    ///
-    /// Returns `Ok(Err(_))` without writing if `next` rejects the current value.
-    async fn update<R>(
+    /// Replaces the value with the result of `next`. Returns `None` without writing if `next` does.
+    async fn update(
         &self,
-        description: &str,
-        next: impl Fn(i64) -> Result<i64, R>,
-    ) -> Result<Result<CounterUpdate, R>, Error> {
+        description: String,
+        next: impl Fn(i64) -> Option<i64> + Copy + Send + Sync + 'static,
+    ) -> Result<Option<CounterUpdate>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        across_sessions(&client, |session| self.update_in(session, description, &next)).await
+        let Counter { layout, without_receipts, parents, .. } = *self;
+        let register = CombinedRegister { client, path: self.path.clone(), without_receipts, parents };
+        // The errors are discarded here and produced again below, with the path.
+        let apply = move |data: &Bytes| layout.encode("", next(layout.decode("", data).ok()?)?).ok();
+        let before = register.update(description, layout.encode(&self.path, 0)?, apply).await?;
+        let pre = layout.decode(&self.path, &before)?;
+        next(pre).map(|post| layout.encode(&self.path, post).map(|_| CounterUpdate { pre, post })).transpose()
     }
-
-    async fn update_in<R>(
-        &self,
-        client: Client,
-        description: &str,
-        next: impl Fn(i64) -> Result<i64, R>,
-    ) -> Result<Result<CounterUpdate, R>, Error> {
-        let mut register = self.register(&client);
-        let mut current = register.read().await?;
-        loop {
-            let pre = match &current {
-                Some((data, _)) => self.layout.decode(&self.path, data)?,
-                None => 0,
-            };
-            match (next(pre), &current) {
-                (Ok(post), Some((_, stat))) => {
-                    if register.compare_and_set(description, stat, &self.layout.encode(&self.path, post)?).await? {
-                        return Ok(Ok(CounterUpdate { pre, post }));
-                    }
-                }
-                (Ok(_), None) => register.create_if_missing(&self.layout.encode(&self.path, 0)?).await?,
-                (Err(rejection), _) => {
-                    // A lagging server may have returned a stale value. Sync and reread before reporting the rejection.
-                    let latest = register.read_latest().await?;
-                    if latest.as_ref().map(write_zxid) == current.as_ref().map(write_zxid) {
-                        return Ok(Err(rejection));
-                    }
-                    current = latest;
-                    continue;
-                }
-            }
-            current = register.read().await?;
-        }
-    }
-
-    fn register<'a>(&'a self, client: &'a Client) -> CasRegister<'a> {
-        CasRegister::new(client, &self.path, self.without_receipts, self.parents)
-    }
-}
-
-/// Returns the zxid of the write that produced this value.
-fn write_zxid((_, stat): &(Bytes, Stat)) -> Zxid {
-    stat.mzxid
 }

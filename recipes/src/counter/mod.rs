@@ -15,6 +15,12 @@
 //!
 //! An addition is applied exactly once or not at all. On success, the caller gets the values before and after it.
 //!
+//! # Cost
+//!
+//! An update costs one read and two writes. Concurrent updates through one client share these requests, even if they
+//! use separate handles, and each caller still gets its own result. Updates from different clients can conflict, and
+//! are then retried.
+//!
 //! # Failure handling
 //!
 //! Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and

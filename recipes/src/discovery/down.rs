@@ -1,7 +1,7 @@
 //! Tracking of failing instances, which are temporarily excluded from selection.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -45,17 +45,21 @@ impl Default for DownInstancePolicy {
     }
 }
 
-/// Recently reported errors, keyed by instance ID.
+/// Recently reported errors, keyed by the path of the instance's znode.
 #[derive(Debug, Default)]
 pub(super) struct DownInstanceTracker {
     policy: DownInstancePolicy,
-    errors: Mutex<BTreeMap<String, ErrorWindow>>,
+    errors: Mutex<ErrorWindows>,
 }
 
-#[derive(Debug)]
-struct ErrorWindow {
-    first: Instant,
-    count: u32,
+#[derive(Debug, Default)]
+struct ErrorWindows {
+    /// The number of errors in each open window.
+    counts: BTreeMap<Arc<str>, u32>,
+    /// The start of each open window, oldest first.
+    starts: VecDeque<(Instant, Arc<str>)>,
+    /// The instances that may have gone down or recovered since the last `take_changes`.
+    changed: BTreeSet<Arc<str>>,
 }
 
 impl DownInstanceTracker {
@@ -63,24 +67,37 @@ impl DownInstanceTracker {
         DownInstanceTracker { policy, errors: Mutex::default() }
     }
 
-    pub(super) fn report(&self, id: &str, now: Instant) {
-        let mut errors = self.lock();
-        errors.retain(|_, errors| !self.is_expired(errors, now));
-        errors.entry(id.to_owned()).or_insert(ErrorWindow { first: now, count: 0 }).count += 1;
+    pub(super) fn report(&self, path: &str, now: Instant) {
+        let (windows, path) = (&mut *self.open_windows(now), Arc::<str>::from(path));
+        let count = windows.counts.entry(Arc::clone(&path)).or_default();
+        if *count == 0 {
+            windows.starts.push_back((now, Arc::clone(&path)));
+        }
+        *count = count.saturating_add(1);
+        windows.changed.insert(path);
     }
 
-    pub(super) fn is_down(&self, id: &str, now: Instant) -> bool {
-        let is_down = |errors: &ErrorWindow| errors.count >= self.policy.errors && !self.is_expired(errors, now);
-        self.policy.errors > 0 && self.lock().get(id).is_some_and(is_down)
+    pub(super) fn is_down(&self, path: &str, now: Instant) -> bool {
+        let is_down = |count: &u32| *count >= self.policy.errors;
+        self.policy.errors > 0 && self.open_windows(now).counts.get(path).is_some_and(is_down)
     }
 
-    fn is_expired(&self, errors: &ErrorWindow, now: Instant) -> bool {
-        now.duration_since(errors.first) >= self.policy.period
+    /// Returns the instances that may have gone down or recovered since the last call.
+    pub(super) fn take_changes(&self, now: Instant) -> BTreeSet<Arc<str>> {
+        std::mem::take(&mut self.open_windows(now).changed)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ErrorWindow>> {
+    /// Locks the windows, and closes the ones that have ended.
+    fn open_windows(&self, now: Instant) -> MutexGuard<'_, ErrorWindows> {
         // Poisoning is ignored: no code panics while holding this lock.
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut windows = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some((_, path)) =
+            windows.starts.pop_front_if(|(start, _)| now.duration_since(*start) >= self.policy.period)
+        {
+            windows.counts.remove(&path);
+            windows.changed.insert(path);
+        }
+        windows
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::uri_spec::{UriPart, UriSpec};
 use crate::common::random;
@@ -19,7 +19,7 @@ use crate::common::random;
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", bound(deserialize = "T: Deserialize<'de>"))]
 #[non_exhaustive]
 pub struct ServiceInstance<T> {
     /// The name of the service.
@@ -32,7 +32,8 @@ pub struct ServiceInstance<T> {
     pub port: Option<u16>,
     /// The TLS port.
     pub ssl_port: Option<u16>,
-    /// Application-defined data.
+    /// Application-defined data. With `()` as `T`, any payload is accepted and ignored.
+    #[serde(default = "Option::default", deserialize_with = "deserialize_payload")]
     pub payload: Option<T>,
     /// The time at which this record was created, in milliseconds since the Unix epoch.
     #[serde(rename = "registrationTimeUTC")]
@@ -139,6 +140,14 @@ impl<T> ServiceInstance<T> {
     pub fn uri(&self) -> Option<String> {
         self.uri_spec.as_ref().map(|spec| spec.build(self))
     }
+}
+
+/// Deserializes a payload. A type that holds no data, such as `()`, ignores a payload that does not match it.
+fn deserialize_payload<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Option<T>, D::Error> {
+    if size_of::<T>() > 0 {
+        return Option::deserialize(input);
+    }
+    Ok(Option::deserialize(serde_json::Value::deserialize(input)?).unwrap_or(None))
 }
 
 fn default_enabled() -> bool {

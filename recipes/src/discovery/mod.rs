@@ -46,6 +46,7 @@
 //! Tested with dropped connections, network partitions and session expiry, and alongside Curator processes that get
 //! killed. The Curator tests use string payloads; payloads of Java classes are not tested yet.
 
+mod candidates;
 mod down;
 mod instance;
 mod registry;

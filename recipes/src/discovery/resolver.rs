@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Deref;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
@@ -11,15 +11,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use super::candidates::Candidates;
 use super::down::DownInstanceTracker;
 use super::{DownInstancePolicy, InstancePicker, RoundRobinPicker, ServiceInstance};
 use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{CacheEventStream, CachedNode, MirrorScope, TreeMirror};
+use crate::watch::mirror::{CacheEventStream, MirrorScope, TreeMirror};
 
 /// A live view of one service's instances, from which clients pick an instance to call.
+///
+/// `T` is the type of the payloads. Use `()` to see all instances, with any payload.
 ///
 /// Dropping the resolver removes its watch. See the [module documentation](super) for its guarantees.
 ///
@@ -39,7 +42,8 @@ use crate::watch::mirror::{CacheEventStream, CachedNode, MirrorScope, TreeMirror
 /// # Ok(()) });
 /// ```
 pub struct ServiceResolver<T> {
-    mirror: TreeMirror<ServiceInstance<T>>,
+    mirror: TreeMirror<Arc<ServiceInstance<T>>>,
+    candidates: Mutex<Candidates<T>>,
     strategy: Box<dyn InstancePicker<T>>,
     filters: Vec<InstanceFilter<T>>,
     down: Arc<DownInstanceTracker>,
@@ -65,17 +69,17 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolver<T>
     /// The candidates are the instances that are enabled, pass all filters and are not marked down. Returns `None` if
     /// there is no candidate or the strategy chooses none.
     pub fn pick(&self) -> Option<PickedInstance<T>> {
-        let usable = self.usable();
-        let candidates: Vec<_> = usable.iter().map(|node| &node.value).collect();
-        let chosen = if candidates.is_empty() { None } else { self.strategy.pick(&candidates) };
-        let node = Arc::clone(usable.get(chosen?)?);
-        Some(PickedInstance { node, down: Arc::clone(&self.down) })
+        let candidates = self.candidates();
+        if candidates.instances.is_empty() {
+            return None;
+        }
+        self.picked(&candidates, self.strategy.pick(&candidates.instances)?)
     }
 
     /// Returns all instances that can currently be picked, sorted by ID.
     pub fn instances(&self) -> Vec<PickedInstance<T>> {
-        let pick = |node| PickedInstance { node, down: Arc::clone(&self.down) };
-        self.usable().into_iter().map(pick).collect()
+        let candidates = self.candidates();
+        (0..candidates.paths.len()).filter_map(|index| self.picked(&candidates, index)).collect()
     }
 
     /// Returns `true` if the instance list is up to date: it is loaded and the connection is not known to be lost.
@@ -86,18 +90,25 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolver<T>
     /// Returns a stream that yields the registered instances and then all later changes.
     ///
     /// The stream includes instances that cannot be picked. An instance whose JSON cannot be decoded yields an error.
-    pub fn events(&self) -> CacheEventStream<ServiceInstance<T>> {
+    pub fn events(&self) -> CacheEventStream<Arc<ServiceInstance<T>>> {
         self.mirror.events()
     }
 
-    fn usable(&self) -> Vec<Arc<CachedNode<ServiceInstance<T>>>> {
-        let (snapshot, now) = (self.mirror.snapshot(), Instant::now());
-        let is_usable = |instance: &ServiceInstance<T>| {
-            instance.enabled
-                && !self.down.is_down(&instance.id, now)
-                && self.filters.iter().all(|filter| filter(instance))
-        };
-        snapshot.iter().filter(|node| is_usable(&node.value)).cloned().collect()
+    fn candidates(&self) -> MutexGuard<'_, Candidates<T>> {
+        let mut candidates = self.candidates.lock().unwrap_or_else(|poisoned| {
+            // A filter may have panicked in the middle of an update, so start over.
+            self.candidates.clear_poison();
+            let mut candidates = PoisonError::into_inner(poisoned);
+            *candidates = Candidates::new();
+            candidates
+        });
+        candidates.update(&self.mirror, &self.down, |instance| self.filters.iter().all(|filter| filter(instance)));
+        candidates
+    }
+
+    fn picked(&self, candidates: &Candidates<T>, index: usize) -> Option<PickedInstance<T>> {
+        let (path, instance) = (candidates.paths.get(index)?, candidates.instances.get(index)?);
+        Some(PickedInstance { path: Arc::clone(path), instance: Arc::clone(instance), down: Arc::clone(&self.down) })
     }
 }
 
@@ -126,7 +137,8 @@ impl<T> fmt::Debug for ServiceResolver<T> {
 /// # Ok(()) });
 /// ```
 pub struct PickedInstance<T> {
-    node: Arc<CachedNode<ServiceInstance<T>>>,
+    path: Arc<str>,
+    instance: Arc<ServiceInstance<T>>,
     down: Arc<DownInstanceTracker>,
 }
 
@@ -135,7 +147,7 @@ impl<T> PickedInstance<T> {
     ///
     /// After enough errors, the resolver temporarily stops picking the instance. See [`DownInstancePolicy`].
     pub fn report_error(&self) {
-        self.down.report(&self.id, Instant::now());
+        self.down.report(&self.path, Instant::now());
     }
 }
 
@@ -143,13 +155,13 @@ impl<T> Deref for PickedInstance<T> {
     type Target = ServiceInstance<T>;
 
     fn deref(&self) -> &ServiceInstance<T> {
-        &self.node.value
+        &self.instance
     }
 }
 
 impl<T: fmt::Debug> fmt::Debug for PickedInstance<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PickedInstance").field(&self.node.value).finish()
+        f.debug_tuple("PickedInstance").field(&self.instance).finish()
     }
 }
 
@@ -189,6 +201,9 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
     }
 
     /// Adds a filter. An instance can be picked only if every filter returns `true` for it.
+    ///
+    /// The result is kept until the instance changes, so it must depend only on the instance. To choose by anything
+    /// else, use a [strategy](Self::strategy).
     pub fn filter(mut self, filter: impl Fn(&ServiceInstance<T>) -> bool + Send + Sync + 'static) -> Self {
         self.filters.push(Box::new(filter));
         self
@@ -205,10 +220,15 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
         let root = path::join(&self.base, &self.service);
         let client = ambient::select(self.client, &root).await?;
         let scope = MirrorScope::new(&root, 1, None).without_root();
-        let mirror = TreeMirror::start(&client, scope, Arc::new(|bytes| Json.decode(bytes)));
+        let mirror = TreeMirror::start(
+            &client,
+            scope,
+            Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&Json, bytes).map(Arc::new)),
+        );
         mirror.ready().await?;
         let down = Arc::new(DownInstanceTracker::new(self.policy));
-        Ok(ServiceResolver { mirror, strategy: self.strategy, filters: self.filters, down })
+        let candidates = Mutex::new(Candidates::new());
+        Ok(ServiceResolver { mirror, candidates, strategy: self.strategy, filters: self.filters, down })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::ServiceInstance;
 use crate::common::random;
@@ -12,26 +12,27 @@ use crate::common::random;
 /// Implement this trait to choose by load, by rack, or by a property of the current request.
 ///
 /// ```
+/// use std::sync::Arc;
 /// use menagerie_recipes::discovery::{ServiceInstance, InstancePicker};
 ///
 /// /// Picks the most recently registered instance.
 /// struct Newest;
 ///
 /// impl<T> InstancePicker<T> for Newest {
-///     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
+///     fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
 ///         (0..candidates.len()).max_by_key(|index| candidates[*index].registration_time_utc)
 ///     }
 /// }
 ///
 /// let (mut old, new) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
 /// old.registration_time_utc -= 1000;
-/// assert_eq!(Newest.pick(&[&new, &old]), Some(0));
+/// assert_eq!(Newest.pick(&[new.into(), old.into()]), Some(0));
 /// ```
 pub trait InstancePicker<T>: Send + Sync {
     /// Returns the index of the chosen instance in `candidates`, or `None` to choose none.
     ///
     /// `candidates` is never empty and is sorted by instance ID.
-    fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize>;
+    fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize>;
 }
 
 /// A strategy that picks each instance in turn. This is the default.
@@ -40,7 +41,7 @@ pub trait InstancePicker<T>: Send + Sync {
 /// use menagerie_recipes::discovery::{RoundRobinPicker, ServiceInstance, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
 /// let strategy = RoundRobinPicker::default();
-/// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
+/// let picks = [(); 3].map(|()| strategy.pick(&[first.clone().into(), second.clone().into()]));
 /// assert_eq!(picks, [Some(0), Some(1), Some(0)]);
 /// ```
 #[derive(Debug, Default)]
@@ -53,21 +54,21 @@ pub struct RoundRobinPicker {
 /// ```
 /// use menagerie_recipes::discovery::{RandomPicker, ServiceInstance, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
-/// assert!(RandomPicker.pick(&[&first, &second]).is_some_and(|index| index < 2));
+/// assert!(RandomPicker.pick(&[first.clone().into(), second.clone().into()]).is_some_and(|index| index < 2));
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RandomPicker;
 
 /// A strategy that picks an instance at random, in proportion to its weight.
 ///
-/// An instance with weight 0 is never picked.
+/// An instance with weight 0 is never picked. Each pick computes the weights of all candidates.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{ServiceInstance, InstancePicker, WeightedPicker};
 /// let strategy = WeightedPicker::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
 /// let (drained, active) = (ServiceInstance::new("web").payload(0), ServiceInstance::new("web").payload(7));
-/// assert_eq!(strategy.pick(&[&drained, &active]), Some(1));
-/// assert_eq!(strategy.pick(&[&drained]), None);
+/// assert_eq!(strategy.pick(&[drained.clone().into(), active.into()]), Some(1));
+/// assert_eq!(strategy.pick(&[drained.into()]), None);
 /// ```
 pub struct WeightedPicker<W> {
     weight: W,
@@ -81,13 +82,14 @@ pub struct WeightedPicker<W> {
 /// use menagerie_recipes::discovery::{RoundRobinPicker, ServiceInstance, StickyPicker, InstancePicker};
 /// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
 /// let strategy = StickyPicker::new(RoundRobinPicker::default());
-/// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
+/// let picks = [(); 3].map(|()| strategy.pick(&[first.clone().into(), second.clone().into()]));
 /// assert_eq!(picks, [Some(0); 3]);
 /// ```
 #[derive(Debug, Default)]
 pub struct StickyPicker<S> {
     next: S,
-    id: Mutex<Option<String>>,
+    /// The index and ID of the last pick.
+    last: Mutex<Option<(usize, String)>>,
 }
 
 impl<W> WeightedPicker<W> {
@@ -100,24 +102,24 @@ impl<W> WeightedPicker<W> {
 impl<S> StickyPicker<S> {
     /// Creates a strategy that sticks to the instance picked by `next`.
     pub fn new(next: S) -> Self {
-        StickyPicker { next, id: Mutex::default() }
+        StickyPicker { next, last: Mutex::default() }
     }
 }
 
 impl<T> InstancePicker<T> for RoundRobinPicker {
-    fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
+    fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
         self.next.fetch_add(1, Ordering::Relaxed).checked_rem(candidates.len())
     }
 }
 
 impl<T> InstancePicker<T> for RandomPicker {
-    fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
+    fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
         Some(random::below(candidates.len() as u64) as usize)
     }
 }
 
 impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> InstancePicker<T> for WeightedPicker<W> {
-    fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
+    fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
         let weights: Vec<u64> = candidates.iter().map(|candidate| (self.weight)(candidate).into()).collect();
         let mut at = random::below(weights.iter().sum());
         weights.iter().position(|weight| {
@@ -129,12 +131,15 @@ impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> InstancePicker<T> for W
 }
 
 impl<T, S: InstancePicker<T>> InstancePicker<T> for StickyPicker<S> {
-    fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
+    fn pick(&self, candidates: &[Arc<ServiceInstance<T>>]) -> Option<usize> {
         // Poisoning is ignored: only the inner strategy can panic under this lock, and that leaves the ID valid.
-        let mut id = self.id.lock().unwrap_or_else(PoisonError::into_inner);
-        let same = candidates.iter().position(|candidate| Some(&candidate.id) == id.as_ref());
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let same = last.as_ref().and_then(|(index, id)| {
+            let has_id = |candidate: &Arc<ServiceInstance<T>>| candidate.id == *id;
+            if candidates.get(*index).is_some_and(has_id) { Some(*index) } else { candidates.iter().position(has_id) }
+        });
         let picked = same.or_else(|| self.next.pick(candidates))?;
-        *id = candidates.get(picked).map(|candidate| candidate.id.clone());
+        *last = candidates.get(picked).map(|candidate| (picked, candidate.id.clone()));
         Some(picked)
     }
 }
@@ -159,7 +164,7 @@ mod tests {
         candidates: &[ServiceInstance<u32>],
         times: usize,
     ) -> Vec<Option<usize>> {
-        let candidates: Vec<_> = candidates.iter().collect();
+        let candidates: Vec<_> = candidates.iter().cloned().map(Arc::new).collect();
         (0..times).map(|_| strategy.pick(&candidates)).collect()
     }
 

@@ -73,7 +73,7 @@ impl DoubleBarrierState {
 /// Ignores errors from a lost race or a lost connection. In both cases the caller reads the state again.
 async fn ignore_races<T>(outcome: Result<T, menagerie_core::client::Error>) -> Result<(), Error> {
     match outcome {
-        Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+        Err(error) if error.is_retryable() => retry::pause_after(&error).await,
         Err(error) if !(error.is_no_node() || error.is_node_exists() || error.is_bad_version()) => {
             return Err(error.into());
         }

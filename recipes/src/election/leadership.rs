@@ -233,7 +233,7 @@ impl LeaderContext {
             let written = self.fenced().set_data(&self.directory, data.clone(), Version::Any).commit().await;
             match written {
                 // The write is idempotent, so it is safe to retry.
-                Err(Error::Client(error)) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(Error::Client(error)) if error.is_retryable() => retry::pause_after(&error).await,
                 written => return written.map(drop),
             }
         }

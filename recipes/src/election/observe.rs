@@ -1,5 +1,6 @@
 //! Watching an election's leader without being a candidate.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,13 +15,16 @@ use tokio::sync::watch;
 
 use super::{ElectionProfile, proclamation};
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
 use crate::watch::state_watcher::{StateSource, StateWatcher};
+
+/// How many candidates from the last listing an observer tries before it lists again: the old leader and its successor.
+const MAX_CACHED_ATTEMPTS: usize = 2;
 
 /// Information about the current leader of an election.
 ///
@@ -77,9 +81,15 @@ pub struct LeaderWatcher(StateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, profile: ElectionProfile) -> Result<Self, Error> {
-        StateWatcher::open(LeaderStateSource { client, path, naming: profile.naming(), watches: Vec::new() })
-            .await
-            .map(LeaderWatcher)
+        StateWatcher::open(LeaderStateSource {
+            client,
+            path,
+            naming: profile.naming(),
+            watches: Vec::new(),
+            candidates: VecDeque::new(),
+        })
+        .await
+        .map(LeaderWatcher)
     }
 
     /// Returns the most recently observed leader.
@@ -113,6 +123,9 @@ struct LeaderStateSource {
     naming: LockNaming,
     /// Watches on every znode that the last result depends on. If any of them fires, the result is stale.
     watches: Vec<OneshotWatch>,
+    /// The candidates at the last listing, in queue order. New candidates queue behind them, so the first one that
+    /// still exists is the leader.
+    candidates: VecDeque<String>,
 }
 
 impl StateSource for LeaderStateSource {
@@ -123,7 +136,12 @@ impl StateSource for LeaderStateSource {
     }
 
     async fn read(&mut self) -> Result<Option<LeaderInfo>, Error> {
+        let mut attempts = 0;
         loop {
+            attempts += 1;
+            if attempts > MAX_CACHED_ATTEMPTS {
+                self.candidates.clear();
+            }
             if let Some((watches, leader)) = self.try_read().await? {
                 self.watches = watches;
                 return Ok(leader);
@@ -146,20 +164,18 @@ impl StateSource for LeaderStateSource {
 type LeaderReadResult = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
 impl LeaderStateSource {
-    async fn try_read(&self) -> Result<LeaderReadResult, Error> {
+    async fn try_read(&mut self) -> Result<LeaderReadResult, Error> {
         let (proclamation, proclamation_watch) =
             match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
                 Ok((proclamation, _, watch)) => (proclamation, watch),
                 Err(error) if error.is_no_node() => return self.watch_missing_directory().await,
                 Err(error) => return Err(error.into()),
             };
-        let names = match until_answered(|| self.client.get_children(&self.path)).await {
-            Ok(names) => names,
-            Err(error) if error.is_no_node() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        let Some(first) = sorted_contenders(&self.client, &self.naming, &self.path, names).await?.into_iter().next()
-        else {
+        if self.candidates.is_empty() {
+            let names = children_or_empty(&self.client, &self.path).await?;
+            self.candidates = sorted_contenders(&self.client, &self.naming, &self.path, names).await?.into();
+        }
+        let Some(first) = self.candidates.front().cloned() else {
             return self.watch_for_candidates(proclamation_watch).await;
         };
         match until_answered(|| self.client.get_data_and_watch(&path::join(&self.path, &first))).await {
@@ -175,7 +191,10 @@ impl LeaderStateSource {
                 };
                 Ok(Some((vec![proclamation_watch, watch], Some(leader))))
             }
-            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) if error.is_no_node() => {
+                self.candidates.pop_front();
+                Ok(None)
+            }
             Err(error) => Err(error.into()),
         }
     }

@@ -13,6 +13,7 @@ use tracing::{Instrument, Span, debug, debug_span};
 use super::candidate::{CandidateOptions, candidate_options};
 use super::{LeaderContext, LeadershipGuard};
 use crate::common::error::{Error, LossReason};
+use crate::common::retry::ResettingBackoff;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::FencingToken;
 use crate::session::binding::next_session;
@@ -192,6 +193,7 @@ where
     let Some(client) = shutdown.run_until_requested(candidate.client()).await else { return Ok(None) };
     let client = client?;
     let mut session = client.bind_session();
+    let mut backoff = ResettingBackoff::new();
     loop {
         let ended = run_term(&candidate, &session, &mut work, &role, &shutdown).await;
         role.send_replace(CandidateRole::Absent);
@@ -203,7 +205,11 @@ where
             Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
                 session = next_session(&client)?;
             }
-            Err(Error::Lost { loss, .. }) => debug!(%loss, "candidate znode lost; campaigning again"),
+            Err(Error::Lost { loss, .. }) => {
+                debug!(%loss, "candidate znode lost; campaigning again");
+                // The loss may recur at once, for example if the ACL does not let the leader watch its znode.
+                shutdown.run_until_requested(backoff.pause()).await;
+            }
             Err(error) => return Err(error),
         }
     }

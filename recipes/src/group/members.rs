@@ -1,6 +1,7 @@
 //! Watching the member list of a group.
 
 use std::fmt;
+use std::ops::Index;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
+use rpds::RedBlackTreeMapSync;
 use tokio::sync::watch;
 
 use crate::common::codec::{CodecError, DynCodec};
@@ -83,8 +85,79 @@ impl<T> fmt::Debug for GroupMemberInfo<T> {
     }
 }
 
-/// A group's members, sorted by id.
-type GroupMemberList<T> = Arc<[GroupMemberInfo<T>]>;
+/// An immutable list of a group's members, sorted by id. Clones and successive lists share their unchanged members.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::Group;
+/// let group = Group::at("/workers").on(&client);
+/// let member = group.join("host-7").payload("idle").await?;
+/// let list = group.members().await?.now();
+/// assert_eq!((list.len(), &list.get("host-7").ok_or("not a member")?.payload[..]), (1, &b"idle"[..]));
+/// # drop(member);
+/// # Ok(()) });
+/// ```
+pub struct GroupMemberList<T = Bytes>(RedBlackTreeMapSync<String, GroupMemberInfo<T>>);
+
+impl<T> GroupMemberList<T> {
+    /// Returns the member with the given id.
+    pub fn get(&self, id: &str) -> Option<&GroupMemberInfo<T>> {
+        self.0.get(id)
+    }
+
+    /// Returns the member with the lowest id.
+    pub fn first(&self) -> Option<&GroupMemberInfo<T>> {
+        self.iter().next()
+    }
+
+    /// Iterates over the members in the order of their ids.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &GroupMemberInfo<T>> {
+        self.0.values()
+    }
+
+    /// Returns the number of members.
+    pub fn len(&self) -> usize {
+        self.0.size()
+    }
+
+    /// Returns `true` if the group has no members.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<T> Index<usize> for GroupMemberList<T> {
+    type Output = GroupMemberInfo<T>;
+
+    /// Returns the member at `index`, in time proportional to `index`.
+    ///
+    /// # Panics
+    /// Panics if `index` is out of bounds, as a slice does.
+    fn index(&self, index: usize) -> &GroupMemberInfo<T> {
+        let Some(member) = self.iter().nth(index) else { panic!("index {index} in a list of {} members", self.len()) };
+        member
+    }
+}
+
+impl<T> Clone for GroupMemberList<T> {
+    fn clone(&self) -> Self {
+        GroupMemberList(self.0.clone())
+    }
+}
+
+impl<T> PartialEq for GroupMemberList<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl<T> Eq for GroupMemberList<T> {}
+
+impl<T> fmt::Debug for GroupMemberList<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}
 
 /// Tracks the member list of a group.
 ///
@@ -112,9 +185,9 @@ pub struct GroupWatcher<T = Bytes>(StateWatcher<GroupMemberList<T>>);
 
 impl<T: 'static> GroupWatcher<T> {
     pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
-        StateWatcher::open(MemberListSource { children: ChildrenCache::new(client, path), codec })
-            .await
-            .map(GroupWatcher)
+        let (children, list) =
+            (ChildrenCache::incremental(client, path), GroupMemberList(RedBlackTreeMapSync::new_sync()));
+        StateWatcher::open(MemberListSource { children, list, codec }).await.map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.
@@ -145,6 +218,7 @@ impl<T: 'static> fmt::Debug for GroupWatcher<T> {
 /// Builds the member list from the group's cached children.
 struct MemberListSource<T> {
     children: ChildrenCache,
+    list: GroupMemberList<T>,
     codec: DynCodec<T>,
 }
 
@@ -156,8 +230,19 @@ impl<T: 'static> StateSource for MemberListSource<T> {
     }
 
     async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
-        self.children.refresh().await?;
-        Ok(self.children.children().map(|child| peer(child, &self.codec)).collect())
+        let MemberListSource { children, list: GroupMemberList(members), codec } = self;
+        let update = |id: &str, child: Option<(&Bytes, &Stat)>| match child.map(|child| peer(id, child, codec)) {
+            // Leave the map untouched if nothing changed, because `is_same` compares it by identity.
+            member if member.as_ref() == members.get(id) => {}
+            Some(member) => members.insert_mut(id.to_owned(), member),
+            None => drop(members.remove_mut(id)),
+        };
+        children.refresh_with(update).await?;
+        Ok(self.list.clone())
+    }
+
+    fn is_same(old: &GroupMemberList<T>, new: &GroupMemberList<T>) -> bool {
+        old.0.ptr_eq(&new.0)
     }
 
     async fn changed(&mut self) {
@@ -165,7 +250,7 @@ impl<T: 'static> StateSource for MemberListSource<T> {
     }
 }
 
-fn peer<T>((id, payload, stat): (&str, &Bytes, &Stat), codec: &DynCodec<T>) -> GroupMemberInfo<T> {
+fn peer<T>(id: &str, (payload, stat): (&Bytes, &Stat), codec: &DynCodec<T>) -> GroupMemberInfo<T> {
     GroupMemberInfo {
         id: id.to_owned(),
         payload: payload.clone(),

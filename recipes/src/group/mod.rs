@@ -21,6 +21,8 @@
 //! * **Fencing.** None: membership grants no exclusive access. Use [`Election`](crate::Election) or
 //!   [`Lock`](crate::Lock) for that.
 //! * **Cancel safety.** Dropping a future or handle at any point leaves no znode or watch behind.
+//! * **Cost.** An observer reads each member once, and again when it changes. Before ZooKeeper 3.6, it also lists the
+//!   group whenever a member joins or leaves.
 //! * **Layout.** As in Apache Curator's `GroupMember`, each member is an ephemeral znode `<path>/<id>` whose data is
 //!   the payload.
 //! * **Testing.** Tested with disconnects, lost replies and session expiry.
@@ -31,4 +33,4 @@ mod members;
 
 pub use handle::{Group, GroupHandle};
 pub use join::{GroupJoinBuilder, GroupMemberGuard};
-pub use members::{GroupMemberInfo, GroupWatcher};
+pub use members::{GroupMemberInfo, GroupMemberList, GroupWatcher};

@@ -141,7 +141,7 @@ async fn node_loss_after_read(
             },
             Err(error) if error.is_no_node() => return LossReason::NodeDeleted,
             Err(error) if error.is_session_expired() => return LossReason::SessionExpired,
-            Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => retry::pause_after(&error).await,
             Err(error) => {
                 debug!(path = node.path, %error, "cannot watch the held znode");
                 return LossReason::SessionClosed;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::select_all;
+use futures_util::future::{join_all, select_all};
 use menagerie_core::client::{Client, EventKind, WeakClient};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -57,7 +57,7 @@ async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationReq
                     return None;
                 }
             }
-            Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => retry::pause_after(&error).await,
             Err(error) => {
                 debug!(path, %error, "cannot watch for revocation requests");
                 return None;
@@ -120,10 +120,14 @@ fn release_when(
             loss = due => loss,
         };
         let (Some(loss), Some(client)) = (loss, weak.upgrade()) else { return };
+        // The holder may close the client once it is notified, which would leave the znode of a durable lock.
+        let close_delay = client.delay_close();
         notifier.notify(loss);
-        for path in paths {
-            drop(CleanupGuard::arm(&client, CleanupTarget::Unique(path)));
-        }
+        let delete = |path| CleanupGuard::arm(&client, CleanupTarget::Unique(path)).finish();
+        let deletes = join_all(paths.into_iter().map(delete));
+        drop(client);
+        deletes.await;
+        drop(close_delay);
     });
     AutoReleaseHandle { _cancel: cancel }
 }

@@ -26,6 +26,9 @@ impl LockBuilder {
     /// alive releases the lock. A wait that a session expiry interrupts fails with [`Error::SessionExpired`]; continue
     /// it with `reclaim`.
     ///
+    /// Closing the client, or shutting down its runtime, waits up to five seconds for the release of a dropped guard. A
+    /// guard that a spawned task still owns when the runtime shuts down may stay held, as after a crash.
+    ///
     /// ```
     /// # use menagerie_core::{client::Client, embedded::Server};
     /// # #[tokio::main(flavor = "current_thread")]

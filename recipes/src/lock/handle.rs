@@ -175,7 +175,7 @@ impl LockHandle {
 
     /// Returns a stream that yields the contender list now and after each change, with the holder first.
     ///
-    /// Streams on the same client share one watch on the server.
+    /// Streams on the same client share their watches on the server.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {

@@ -9,6 +9,7 @@ use tracing::{Instrument, debug, debug_span};
 use super::{LockBuilder, LockGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
+use crate::common::retry::Backoff;
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
@@ -76,10 +77,13 @@ impl MultiLockBuilder {
 
     /// Acquires all locks in one session, so that its expiry loses them together.
     async fn wait_in_session(self) -> Result<MultiLockGuard, Error> {
+        let mut backoff = Backoff::new();
         loop {
             if let Some(held) = self.acquire_in_order().await? {
                 return Ok(held);
             }
+            // The loss may recur at once, for example if the ACL does not let the holder watch its znode.
+            backoff.pause().await;
         }
     }
 

@@ -2,9 +2,10 @@
 //! session expiry.
 
 use std::future::pending;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, CloseDelay, WeakClient};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
@@ -34,6 +35,18 @@ pub(crate) struct NodeKeeper {
     remove_tx: mpsc::UnboundedSender<ReplySender>,
     status: watch::Receiver<NodeStatus>,
     outage_limit: OutageLimit,
+    /// The client, if the znode outlives its session.
+    persistent_in: Option<WeakClient>,
+    /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
+    close_delay: Arc<OnceLock<CloseDelay>>,
+}
+
+impl Drop for NodeKeeper {
+    fn drop(&mut self) {
+        if let Some(client) = self.persistent_in.as_ref().and_then(WeakClient::upgrade) {
+            self.close_delay.get_or_init(|| client.delay_close());
+        }
+    }
 }
 
 impl NodeKeeper {
@@ -44,8 +57,14 @@ impl NodeKeeper {
         let (status_tx, status) = watch::channel(NodeStatus::Absent);
         let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
         let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
-        spec.client.clone().spawn(run(spec, desired, remove_rx, status_tx));
-        NodeKeeper { path, updates, remove_tx, status, outage_limit }
+        let persistent_in = (!spec.mode.is_ephemeral()).then(|| spec.client.downgrade());
+        let close_delay = Arc::new(OnceLock::new());
+        let task_delay = Arc::clone(&close_delay);
+        spec.client.clone().spawn(async move {
+            run(spec, desired, remove_rx, status_tx).await;
+            drop(task_delay);
+        });
+        NodeKeeper { path, updates, remove_tx, status, outage_limit, persistent_in, close_delay }
     }
 
     /// Waits until the znode exists for the first time, or returns the error that stopped the task.

@@ -2,7 +2,7 @@
 //!
 //! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -11,13 +11,13 @@ use menagerie_core::client::Client;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::child_tracker::{ChildChange, ChildTracker};
 use super::config::QueueConfig;
+use super::hidden_locks::HiddenLocks;
 use super::item_index::ItemIndex;
 use super::item_name::ItemSortKey;
-use super::layout::QueueLayout;
 use crate::common::error::Error;
 use crate::common::random;
+use crate::watch::child_tracker::{ChildChange, ChildTracker};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
 /// compete for the same one.
@@ -26,60 +26,48 @@ const CONTENTION_WINDOW: usize = 16;
 /// The number of takes for which a consumer assumes contention after it loses a race for an item.
 const CONTENDED_TAKES: usize = 64;
 
-/// The `BacklogCache` that is shared by all concurrent takes on a queue handle and its clones.
-#[derive(Debug, Clone, Default)]
-pub(super) struct SharedBacklog(Arc<Mutex<BacklogSlot>>);
+/// The backlogs that a session's takes are using, stored as a client extension. All handles for one queue share its
+/// backlog, so that their takes do not compete for the same item.
+#[derive(Default)]
+struct SessionBacklogs(Mutex<BTreeMap<BacklogCacheKey, Weak<BacklogCache>>>);
 
-#[derive(Debug, Default)]
-struct BacklogSlot {
-    shared: Weak<BacklogCache>,
-    /// Keeps the backlog alive between a successful take and the next one. A take that finds nothing or is cancelled
-    /// does not set this, so it leaves no watch behind.
-    retained: Option<Arc<BacklogCache>>,
-}
+/// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
+/// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SharedBacklog(Arc<Mutex<Option<Arc<BacklogCache>>>>);
 
 impl SharedBacklog {
-    /// Returns the backlog for a new take, reusing the current one if it has the same session and paths.
+    /// Returns the backlog for a new take, reusing the session's current one for the same paths.
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<BacklogCache> {
-        let mut slot = self.slot();
-        let scope = BacklogCacheKey::new(config, client);
-        let existing =
-            slot.retained.take().or_else(|| slot.shared.upgrade()).filter(|existing| existing.scope == scope);
-        let backlog = existing.unwrap_or_else(|| Arc::new(BacklogCache::new(scope)));
-        slot.shared = Arc::downgrade(&backlog);
+        let _retained = self.slot().take();
+        let backlogs = client.extension(SessionBacklogs::default);
+        let mut backlogs = backlogs.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
+        if let Some(existing) = backlogs.get(&key).and_then(Weak::upgrade) {
+            return existing;
+        }
+        let backlog = Arc::new(BacklogCache::default());
+        backlogs.retain(|_, backlog| backlog.strong_count() > 0);
+        backlogs.insert(key, Arc::downgrade(&backlog));
         backlog
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
     pub(super) fn retain(&self, backlog: &Arc<BacklogCache>) {
-        self.slot().retained = Some(Arc::clone(backlog));
+        *self.slot() = Some(Arc::clone(backlog));
     }
 
-    fn slot(&self) -> MutexGuard<'_, BacklogSlot> {
+    fn slot(&self) -> MutexGuard<'_, Option<Arc<BacklogCache>>> {
         // Poisoning is ignored: the state is consistent after every statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The session, paths and layout for which a backlog is valid.
-#[derive(Debug, PartialEq, Eq)]
-struct BacklogCacheKey {
-    session: i64,
-    items: String,
-    locks: String,
-    layout: QueueLayout,
-}
+/// The chroot, the items and locks directories, and the layout.
+type BacklogCacheKey = (String, String, String, usize);
 
-impl BacklogCacheKey {
-    fn new(config: &QueueConfig, client: &Client) -> Self {
-        let [items, locks] = [config.items(), config.locks()].map(|path| client.complete_path(&path));
-        BacklogCacheKey { session: client.session_id(), items, locks, layout: config.layout }
-    }
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BacklogCache {
-    scope: BacklogCacheKey,
     state: Mutex<BacklogState>,
     notifier: Arc<NotifyWaker>,
 }
@@ -94,6 +82,8 @@ struct BacklogState {
     claimed: BTreeSet<String>,
     /// The items that are too large to be claimed.
     oversized: BTreeSet<String>,
+    /// The items that seemed free but could not be claimed, until the view has been checked for the cause.
+    missed: BTreeSet<String>,
     /// The number of remaining takes for which contention is assumed.
     contended_takes: usize,
 }
@@ -103,12 +93,13 @@ struct QueueView {
     items: ChildTracker,
     locks: ChildTracker,
     index: ItemIndex,
+    hidden: HiddenLocks,
 }
 
 /// The result of searching the backlog for a free item.
 pub(super) enum ItemPickOutcome {
     Item(ReservedItem),
-    /// No item is free. Holds the time until the next delayed item is due, if there is one.
+    /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
     Nothing(Option<Duration>),
 }
 
@@ -123,6 +114,11 @@ impl ReservedItem {
     /// Records that another consumer got the item first.
     pub(super) fn record_lost_race(&self) {
         self.backlog.state().contended_takes = CONTENDED_TAKES;
+    }
+
+    /// Records that the item could not be claimed, for any reason.
+    pub(super) fn record_miss(&self) {
+        self.backlog.state().missed.insert(self.name.clone());
     }
 
     /// Records that the request to claim the item exceeds the size limit, so this backlog never picks it again.
@@ -146,10 +142,6 @@ enum MissingPickInput {
 }
 
 impl BacklogCache {
-    fn new(scope: BacklogCacheKey) -> Self {
-        BacklogCache { scope, state: Mutex::default(), notifier: Arc::default() }
-    }
-
     /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.notifier.0.notified()
@@ -204,9 +196,15 @@ impl BacklogCache {
             return Ok(Err(MissingPickInput::Time));
         }
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
-        if view.index.has_due() && !view.apply_lock_events(&mut context) {
-            return Ok(Err(MissingPickInput::Lists(view)));
+        let mut recheck_in = None;
+        if view.index.has_due() {
+            if !view.apply_lock_events(&mut context, &mut state.missed) {
+                return Ok(Err(MissingPickInput::Lists(view)));
+            }
+            recheck_in = view.hidden.recheck_in();
         }
+        state.missed.clear();
+        let due_in = due_in.into_iter().chain(recheck_in).min();
         let choice = state.choose(&view.index, tried);
         state.view = Some(view);
         let backlog = Arc::clone(self);
@@ -259,7 +257,7 @@ fn pick_random<'a>(first: &'a ItemSortKey, others: impl Iterator<Item = &'a Item
 impl QueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
-        QueueView { items, locks, index: ItemIndex::new(config.layout) }
+        QueueView { items, locks, index: ItemIndex::new(config.layout), hidden: HiddenLocks::default() }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
@@ -279,17 +277,35 @@ impl QueueView {
         Ok(!self.items.is_stale())
     }
 
-    fn apply_lock_events(&mut self, context: &mut Context<'_>) -> bool {
+    /// Applies the pending watch events for locks. An item in `missed` that no event explains is treated as locked.
+    /// Returns `false` if the directory must be listed again.
+    fn apply_lock_events(&mut self, context: &mut Context<'_>, missed: &mut BTreeSet<String>) -> bool {
+        if self.hidden.recheck_in() == Some(Duration::ZERO) {
+            self.locks.invalidate();
+        }
         while !self.locks.is_stale()
             && let Poll::Ready(change) = self.locks.poll(context)
         {
-            match change {
-                Some(ChildChange::Created(name)) => self.index.lock(&name),
-                Some(ChildChange::Deleted(name)) => self.index.unlock(&name),
+            match &change {
+                Some(ChildChange::Created(name)) => self.index.lock(name),
+                Some(ChildChange::Deleted(name)) => self.index.unlock(name),
                 None => {}
             }
+            if let Some(ChildChange::Created(name) | ChildChange::Deleted(name)) = change {
+                missed.remove(&name);
+                self.hidden.remove(&name);
+            }
         }
-        !self.locks.is_stale()
+        if self.locks.is_stale() {
+            return false;
+        }
+        for name in std::mem::take(missed) {
+            if self.index.is_free(&name) {
+                self.index.lock(&name);
+                self.hidden.add(name);
+            }
+        }
+        true
     }
 
     /// Lists the stale directories. The locks directory is listed only if some item is due.
@@ -315,10 +331,12 @@ impl QueueView {
             }
         }
         if self.index.has_due() && self.locks.is_stale() {
-            match self.locks.list(client).await {
-                Err(error) if error.is_no_node() => self.index.replace_locks(&[]),
-                names => self.index.replace_locks(&names?),
-            }
+            let names = match self.locks.list(client).await {
+                Err(error) if error.is_no_node() => Vec::new(),
+                names => names?,
+            };
+            self.hidden.update(&names, |name| self.index.is_locked(name));
+            self.index.replace_locks(&names);
         }
         Ok(())
     }

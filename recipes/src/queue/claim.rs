@@ -20,13 +20,19 @@ use crate::reliable_write::protected::is_owner;
 /// this crate's locks from theirs.
 pub(super) const LOCK_VERSION: i32 = 1;
 
+/// The version of a lock znode whose item is prefetched. It differs from [`LOCK_VERSION`] because the item's version
+/// has not changed yet, and so cannot make the late acknowledgement of an earlier delivery fail.
+pub(super) const PREFETCHED_LOCK_VERSION: i32 = 2;
+
 /// An item that this consumer has locked.
 pub(super) struct ClaimedItem {
     pub(super) held: HeldResource,
     /// The path of the item's znode.
     pub(super) item: String,
-    /// The item's version after this claim. Every later claim increments it.
+    /// The item's version once this delivery is counted. Every later delivery increments it.
     pub(super) version: i32,
+    /// The lock's data if the item is prefetched, so that its delivery has not been counted yet.
+    pub(super) prefetched_by: Option<Bytes>,
 }
 
 /// The outcome of one claiming multi.
@@ -46,6 +52,8 @@ pub(super) struct ItemClaimAttempt<'a> {
     pub(super) name: &'a str,
     pub(super) data: Bytes,
     pub(super) stat: Stat,
+    /// Whether to leave the delivery count unchanged.
+    pub(super) is_prefetch: bool,
 }
 
 impl ItemClaimAttempt<'_> {
@@ -65,7 +73,8 @@ impl ItemClaimAttempt<'_> {
         let node_loss = watch_node(self.client, &node);
         let hold_options = HoldOptions { loss_policy: self.config.loss_policy, ..HoldOptions::new("queue") };
         let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
-        Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1) }))
+        let prefetched_by = self.is_prefetch.then_some(owner);
+        Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
     }
 
     /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.
@@ -74,8 +83,12 @@ impl ItemClaimAttempt<'_> {
         loop {
             let multi = self.client.multi();
             let multi = multi.create(lock, owner.clone(), CreateMode::Ephemeral).set_data(lock, owner.clone(), 0);
-            let result = multi.set_data(item, self.data.clone(), Version::Is(self.stat.version)).commit().await;
-            let outcome = match result {
+            let multi = if self.is_prefetch {
+                multi.set_data(lock, owner.clone(), LOCK_VERSION).check(item, Version::Is(self.stat.version))
+            } else {
+                multi.set_data(item, self.data.clone(), Version::Is(self.stat.version))
+            };
+            let outcome = match multi.commit().await {
                 // Take the czxid from the `set_data` result: before 3.8.2, a create in a multi returns no `Stat`.
                 Ok(outcomes) => match outcomes.get(1) {
                     Some(MultiOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),

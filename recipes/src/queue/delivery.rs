@@ -9,7 +9,7 @@ use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
-use super::claim::{ClaimedItem, LOCK_VERSION};
+use super::claim::{ClaimedItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
@@ -51,6 +51,10 @@ pub struct Delivery<T> {
     item: String,
     data: Bytes,
     version: i32,
+    /// The version that this consumer has given the lock.
+    lock_version: i32,
+    /// See [`ClaimedItem::prefetched_by`].
+    prefetched_by: Option<Bytes>,
     first: T,
     rest: Vec<T>,
 }
@@ -58,8 +62,39 @@ pub struct Delivery<T> {
 impl<T> Delivery<T> {
     /// Creates a delivery. `data` is the item's raw data, from which `first` and `rest` were decoded.
     pub(super) fn new(claimed: ClaimedItem, config: Arc<QueueConfig>, data: Bytes, first: T, rest: Vec<T>) -> Self {
-        let ClaimedItem { held, item, version } = claimed;
-        Delivery { held, config, item, data, version, first, rest }
+        let ClaimedItem { held, item, version, prefetched_by } = claimed;
+        Delivery { held, config, item, data, version, lock_version: LOCK_VERSION, prefetched_by, first, rest }
+    }
+
+    /// Records the delivery of a prefetched item on the server. Returns `false` if the item is no longer held.
+    ///
+    /// This must complete before the application gets the item, or an item that crashes its consumer would never reach
+    /// the delivery limit.
+    pub(super) async fn count_if_prefetched(&mut self) -> Result<bool, Error> {
+        let Some(owner) = self.prefetched_by.take() else { return Ok(true) };
+        let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
+        self.lock_version = PREFETCHED_LOCK_VERSION + 1;
+        let (mut backoff, mut may_have_applied) = (Backoff::new(), false);
+        loop {
+            let multi = client.multi().set_data(self.held.path(), owner.clone(), PREFETCHED_LOCK_VERSION);
+            let Err(error) = multi.set_data(&self.item, self.data.clone(), Version::Is(previous)).commit().await else {
+                break;
+            };
+            match error.multi_failure() {
+                // An earlier attempt wrote the lock. `regain` checks that it is still this consumer's.
+                Some((0, ErrorCode::BadVersion)) if may_have_applied => break,
+                Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)) => return Ok(false),
+                // The item is too large. The next direct claim reports that.
+                _ if error.code() == Some(ErrorCode::BadArguments) => return Ok(false),
+                _ if error.is_retryable() => may_have_applied |= error.may_have_applied(),
+                _ => return Err(error.into()),
+            }
+            backoff.pause().await;
+        }
+        match self.held.regain().await {
+            Err(Error::Lost { .. }) => Ok(false),
+            regained => regained.map(|()| true),
+        }
     }
 
     /// Returns the item's payload.
@@ -214,7 +249,7 @@ impl<T> Delivery<T> {
         let lost = || Err(Error::lost(self.held.path(), LossReason::NodeDeleted));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
-        let mut lock_version = LOCK_VERSION;
+        let mut lock_version = self.lock_version;
         loop {
             let multi = client.multi().delete(self.held.path(), Version::Is(lock_version));
             let multi = multi.delete(&self.item, Version::Is(self.version));

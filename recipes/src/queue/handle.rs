@@ -36,7 +36,8 @@ use crate::session::binding::across_sessions;
 ///
 /// # Cancel safety
 ///
-/// Dropping the future of a take leaves no lock or watch behind.
+/// Dropping the future of a take leaves no lock or watch behind. If its claim was already sent, it counts as a
+/// delivery.
 ///
 /// # Examples
 ///
@@ -98,7 +99,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Limits the queue to `limit` items.
     ///
     /// When the queue is full, a put fails with [`Error::Full`] if `fail_when_full` is `true`, and otherwise waits for
-    /// space. The limit applies jointly to all producers that set it. Other producers are not limited.
+    /// space. The limit applies jointly to all producers that set it. Other producers are not limited. Every child of
+    /// the items directory counts towards it. Puts through one client wait in order.
     #[must_use]
     pub fn bounded(mut self, limit: usize, fail_when_full: bool) -> Self {
         self.config_mut().limit = Some(limit);
@@ -115,9 +117,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
 
     /// Lets [`Queue::into_stream`] claim up to `count` items in advance. The default is 0.
     ///
-    /// Prefetching hides the round trips to the server, which helps when the queue is long and items are processed
-    /// quickly. Other consumers cannot take a prefetched item, and the prefetch counts as a delivery (see
-    /// [`Delivery::attempt`]) even if the stream never yields the item.
+    /// Prefetching reads and locks items while the consumer works, so that it does not wait for the server or lose
+    /// races with other consumers. Other consumers cannot take a prefetched item. It counts as a delivery (see
+    /// [`Delivery::attempt`]) only when the stream yields it, which costs one more write.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {

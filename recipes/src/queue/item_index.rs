@@ -39,6 +39,15 @@ impl ItemIndex {
         !self.delayed.is_empty()
     }
 
+    /// Returns `true` if the item is due and not locked.
+    pub(super) fn is_free(&self, name: &str) -> bool {
+        self.layout.parse(name).is_some_and(|item| self.free.contains(&item.sort_key(self.layout.sorts_by_due_time())))
+    }
+
+    pub(super) fn is_locked(&self, name: &str) -> bool {
+        self.locks.contains(name)
+    }
+
     /// Adds an item. Ignores a name that is not a valid item name.
     pub(super) fn add(&mut self, name: &str) {
         let Some(item) = self.layout.parse(name) else { return };

@@ -23,6 +23,8 @@
 //! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
 //!   letters.
+//! - Servers send no events for a lock whose ACL does not let this consumer read it. The consumer notices the release
+//!   of such a lock within four seconds.
 //! - An item that is very close to the request size limit cannot be claimed. Consumers log a warning and skip it.
 //!
 //! # Fencing
@@ -46,13 +48,13 @@
 //! Tested with lost replies, session expiry and deleted directories, and alongside Curator processes that get killed.
 
 mod backlog;
-mod child_tracker;
 mod claim;
 mod config;
 mod dead_letter;
 mod delivery;
 mod framing;
 mod handle;
+mod hidden_locks;
 mod item_index;
 mod item_name;
 mod layout;

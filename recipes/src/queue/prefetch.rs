@@ -60,8 +60,9 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
             let attempt = first.await;
             self.claims.pop_front();
             // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
-            if let TakeOutcome::Taken(delivery) = attempt.unwrap_or(Ok(TakeOutcome::Missed))?
+            if let TakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(TakeOutcome::Missed))?
                 && delivery.lost().loss().is_none()
+                && delivery.count_if_prefetched().await?
             {
                 consumer.shared_backlog.retain(&backlog);
                 return Ok(*delivery);
@@ -75,7 +76,9 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
                 ItemPickOutcome::Item(reserved) => {
-                    self.claims.push_back(spawn_claim(self.consumer.clone(), client, reserved));
+                    // The caller is waiting for the first claim, so that one counts as a delivery at once.
+                    let is_prefetch = !self.claims.is_empty();
+                    self.claims.push_back(spawn_claim(self.consumer.clone(), client, reserved, is_prefetch));
                 }
                 ItemPickOutcome::Nothing(due_in) => return Ok(due_in),
             }
@@ -90,6 +93,7 @@ fn spawn_claim<T: Send + Sync + 'static>(
     consumer: QueueConsumer<T>,
     client: &Client,
     reserved: ReservedItem,
+    is_prefetch: bool,
 ) -> PendingClaim<T> {
     let (mut sender, receiver) = oneshot::channel();
     let session = client.clone();
@@ -97,7 +101,7 @@ fn spawn_claim<T: Send + Sync + 'static>(
         let attempt = tokio::select! {
             biased;
             () = sender.closed() => return,
-            attempt = consumer.claim(&session, reserved) => attempt,
+            attempt = consumer.claim(&session, reserved, is_prefetch) => attempt,
         };
         drop(sender.send(attempt));
     });

@@ -1,5 +1,6 @@
 //! The producer side of a queue.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,7 +11,6 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
-use super::child_tracker::ChildTracker;
 use super::config::{QueueConfig, unix_ms};
 use super::item_name::ItemAttributes;
 use crate::common::error::Error;
@@ -18,7 +18,13 @@ use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::SeriesTail;
 use crate::session::binding::across_sessions;
+use crate::session::combiner::{self, Callers};
 use crate::session::timeout::WaitTimeout;
+use crate::watch::child_tracker::ChildTracker;
+
+/// How long a put waits for space before it checks again. Servers send no event for an item that this client may not
+/// read.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// A builder for adding items to a queue. Await it to add all the items atomically.
 ///
@@ -94,24 +100,54 @@ impl QueuePutBuilder {
             let now = config.now_ms(&client).await?;
             attributes.due_ms = now.saturating_add(delay.as_millis() as u64);
         }
-        across_sessions(&client, |session| Self::put_in(session, &config, &attributes, &items)).await
+        let stem = config.layout.prefix(&attributes)?;
+        let put = &PreparedPut { config, stem, items };
+        across_sessions(&client, |session| async move { put.submit(&session).await }).await
+    }
+}
+
+/// Commits the bounded puts of one session one at a time. Concurrent ones would all but one fail their version check.
+async fn put_in_order(client: Client, callers: Callers<PreparedPut, ()>) -> Infallible {
+    loop {
+        let (id, put) = callers.oldest().await;
+        tokio::select! {
+            biased;
+            () = callers.left(id) => {}
+            outcome = put.commit(&client) => callers.reply(id, outcome),
+        }
+    }
+}
+
+#[derive(Clone)]
+struct PreparedPut {
+    config: Arc<QueueConfig>,
+    /// The name of the new items, without the sequence number.
+    stem: String,
+    items: Vec<Bytes>,
+}
+
+impl PreparedPut {
+    async fn submit(&self, session: &Client) -> Result<(), Error> {
+        let QueueConfig { root, limit, fail_when_full, .. } = &*self.config;
+        let Some(limit) = *limit else { return self.commit(session).await };
+        if self.items.len() > limit {
+            return Err(Error::Full { path: root.clone(), limit });
+        }
+        let options = format!("{limit} {fail_when_full}");
+        combiner::call(session, root, options, self.clone(), |callers| put_in_order(session.clone(), callers)).await
     }
 
-    async fn put_in(
-        client: Client,
-        config: &QueueConfig,
-        attributes: &ItemAttributes,
-        items: &[Bytes],
-    ) -> Result<(), Error> {
+    async fn commit(&self, client: &Client) -> Result<(), Error> {
+        let PreparedPut { config, stem, items } = self;
         let directory = config.items();
-        let name = path::join(&directory, &config.layout.prefix(attributes)?);
+        let name = path::join(&directory, stem);
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
-        let series = config.series(&client, &directory);
-        let mut once = ExactlyOnceWrite::new(&client, &config.receipts());
+        let series = config.series(client, &directory);
+        let mut once = ExactlyOnceWrite::new(client, &config.receipts());
         let mut tail = None;
         loop {
             let version = match config.limit {
-                Some(limit) => Some(wait_for_space(config, &client, items.len(), limit).await?),
+                Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
             if version.is_some_and(|version| tail.as_ref().is_some_and(|tail: &SeriesTail| tail.version != version)) {
@@ -135,8 +171,8 @@ impl QueuePutBuilder {
                 // The directory's sequence counter has overflowed.
                 Err(Error::Client(error)) if error.is_node_exists() => tail = series.tail().await?,
                 Err(Error::Client(error)) if error.is_no_node() => {
-                    config.create_missing_dir(&client, &directory, error.clone()).await?;
-                    config.create_missing_dir(&client, &config.receipts(), error).await?;
+                    config.create_missing_dir(client, &directory, error.clone()).await?;
+                    config.create_missing_dir(client, &config.receipts(), error).await?;
                 }
                 put => return series.renumber_overflowed(put?).await,
             }
@@ -148,10 +184,6 @@ impl QueuePutBuilder {
 ///
 /// Fails instead of waiting if the queue has `fail_when_full` set.
 async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize, limit: usize) -> Result<i32, Error> {
-    let full = || Error::Full { path: config.root.clone(), limit };
-    if additional > limit {
-        return Err(full());
-    }
     let directory = config.items();
     let mut names = ChildTracker::new(directory.clone());
     loop {
@@ -159,10 +191,10 @@ async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize
             // Sync before failing: the connected server may not have applied recent removals yet.
             until_answered(|| client.sync(&directory)).await?;
         }
-        match until_answered(|| client.get_children_with_stat(&directory)).await {
-            Ok((names, stat)) if config.parse_items(&names)?.len() + additional <= limit => return Ok(stat.version),
-            Ok(_) if config.fail_when_full => return Err(full()),
-            Ok(_) => names.changed(client).await?,
+        match until_answered(|| client.get_data(&directory)).await {
+            Ok((_, stat)) if stat.num_children as usize + additional <= limit => return Ok(stat.version),
+            Ok(_) if config.fail_when_full => return Err(Error::Full { path: config.root.clone(), limit }),
+            Ok(_) => tokio::time::timeout(RECHECK_INTERVAL, names.changed(client)).await.unwrap_or(Ok(()))?,
             Err(error) if error.is_no_node() => config.create_missing_dir(client, &directory, error).await?,
             Err(error) => return Err(error.into()),
         }

@@ -115,15 +115,20 @@ impl<T> QueueConsumer<T> {
                 ItemPickOutcome::Nothing(_) => return Ok(QueueScanOutcome::AllMissed),
             };
             tried.insert(reserved.name.clone());
-            if let TakeOutcome::Taken(delivery) = self.claim(client, reserved).await? {
+            if let TakeOutcome::Taken(delivery) = self.claim(client, reserved, false).await? {
                 return Ok(QueueScanOutcome::Item(delivery));
             }
         }
     }
 
-    /// Tries to claim an item that was recently seen to be free.
-    pub(super) async fn claim(&self, client: &Client, reserved: ReservedItem) -> Result<TakeOutcome<T>, Error> {
-        match self.try_claim(client, &reserved).await {
+    /// Tries to claim an item that was recently seen to be free. A prefetch does not count as a delivery yet.
+    pub(super) async fn claim(
+        &self,
+        client: &Client,
+        reserved: ReservedItem,
+        is_prefetch: bool,
+    ) -> Result<TakeOutcome<T>, Error> {
+        match self.try_claim(client, &reserved, is_prefetch).await {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
@@ -136,11 +141,20 @@ impl<T> QueueConsumer<T> {
                 reserved.mark_oversized();
                 Ok(TakeOutcome::Missed)
             }
+            Ok(TakeOutcome::Missed) => {
+                reserved.record_miss();
+                Ok(TakeOutcome::Missed)
+            }
             attempt => attempt,
         }
     }
 
-    async fn try_claim(&self, client: &Client, reserved: &ReservedItem) -> Result<TakeOutcome<T>, Error> {
+    async fn try_claim(
+        &self,
+        client: &Client,
+        reserved: &ReservedItem,
+        is_prefetch: bool,
+    ) -> Result<TakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
         let path = path::join(&config.items(), name);
         let (data, stat) = match until_answered(|| client.get_data(&path)).await {
@@ -157,7 +171,8 @@ impl<T> QueueConsumer<T> {
                 return Ok(TakeOutcome::Missed);
             }
         };
-        let Some(claimed) = (ItemClaimAttempt { client, config, name, data: data.clone(), stat }).acquire().await?
+        let Some(claimed) =
+            (ItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
         else {
             reserved.record_lost_race();
             return Ok(TakeOutcome::Missed);

@@ -1,12 +1,13 @@
 //! Background deletion of znodes that are no longer needed.
 //!
 //! A future can be dropped in the middle of a request, and a guard can be dropped outside any runtime. `Drop` therefore
-//! only sends a message, and one worker task per session performs the deletes.
+//! only sends a message, and one worker task per session performs the deletes. The delete of a non-ephemeral znode
+//! delays the closing of the client, because the end of the session would not remove that znode.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Call, Client, CreatedNode, Version, WeakClient};
+use menagerie_core::client::{self, Call, Client, CloseDelay, CreatedNode, Version, WeakClient};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -109,6 +110,7 @@ impl CleanupGuard {
             target,
             create: None,
             first_attempt: None,
+            close_delay: None,
             done,
         };
         CleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageLimit::new(client) }
@@ -185,6 +187,7 @@ impl CleanupGuard {
 
     fn submit(&mut self) {
         if let Some(mut request) = self.request.take() {
+            request.close_delay = request.session.as_ref().map(Client::delay_close);
             request.send_eagerly();
             self.worker.submit(request);
         }
@@ -217,6 +220,8 @@ struct CleanupRequest {
     create: Option<Call<CreatedNode>>,
     /// The first delete attempt, if it was sent when the request was submitted.
     first_attempt: Option<Call<()>>,
+    /// Held from the submission until the result, if the znode is not ephemeral.
+    close_delay: Option<CloseDelay>,
     done: watch::Sender<Option<CleanupResult>>,
 }
 
@@ -258,8 +263,8 @@ async fn run_worker(mut requests: mpsc::UnboundedReceiver<CleanupRequest>) {
 }
 
 impl CleanupRequest {
-    /// Sends the delete of a non-ephemeral znode immediately if one request suffices, because the caller may close the
-    /// session next.
+    /// Queues the delete of a non-ephemeral znode immediately if one request suffices. A session without a dedicated
+    /// thread still writes it if its runtime shuts down before the worker runs again.
     fn send_eagerly(&mut self) {
         if let (Some(session), CleanupTarget::Unique(path), None) = (&self.session, &self.target, &self.create) {
             self.first_attempt = Some(session.delete(path, Version::Any));
@@ -290,6 +295,13 @@ impl CleanupRequest {
     }
 }
 
+impl Drop for CleanupRequest {
+    fn drop(&mut self) {
+        // An attempt is left only if the runtime is shutting down. Dropping the call would cancel it, so leak it.
+        std::mem::forget(self.first_attempt.take());
+    }
+}
+
 /// Retries the delete until the znode is known to be gone or a permanent error occurs, and publishes the result.
 async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>) {
     // A prefixed target means that the creator never saw the reply to its create.
@@ -301,10 +313,11 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
     let mut backoff = Backoff::new();
     let mut may_have_deleted = false;
     let outcome = loop {
-        let removal = match request.first_attempt.take() {
+        let removal = match &mut request.first_attempt {
             Some(first_attempt) => removal(Some(first_attempt.await)),
             None => remove(&request.client, &listings, &mut request.target).await,
         };
+        request.first_attempt = None;
         match removal {
             // An earlier attempt whose reply was lost may have deleted the znode.
             Ok(CleanupOutcome::Missing) if may_have_deleted => break Ok(CleanupOutcome::Removed),

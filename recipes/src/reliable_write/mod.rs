@@ -1,6 +1,7 @@
 //! Writes that are safe against lost replies, and background cleanup of abandoned znodes.
 
 pub(crate) mod cleanup;
+pub(crate) mod combined;
 pub(crate) mod exactly_once;
 pub(crate) mod listing;
 pub(crate) mod mark;

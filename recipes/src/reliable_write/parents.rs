@@ -64,7 +64,7 @@ pub(crate) async fn prepare_create_retry(
     if error.is_no_node() {
         Ok(create_missing_parents(client, directory, parents, error).await?)
     } else if error.is_retryable() {
-        tokio::time::sleep(retry::RETRY_DELAY).await;
+        retry::pause_after(&error).await;
         Ok(())
     } else {
         Err(error.into())
@@ -85,8 +85,11 @@ pub(crate) async fn create_missing_parents(
         return Err(no_node);
     }
     match ensure(client, directory, parents).await {
-        Err(error) if !error.is_retryable() => Err(error),
-        _ => Ok(()),
+        Err(error) if error.is_retryable() => {
+            retry::pause_after(&error).await;
+            Ok(())
+        }
+        outcome => outcome,
     }
 }
 

@@ -12,7 +12,7 @@ use tracing::debug;
 
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
-use crate::common::retry::{RETRY_DELAY, children_or_empty, until_answered};
+use crate::common::retry::{children_or_empty, pause_after, until_answered};
 
 /// A series of sequential znodes under one parent.
 pub(crate) struct SequentialSeries<'a, F> {
@@ -158,7 +158,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
                     debug!(path = old, "another client took the next number; retrying");
                 }
                 Err(error) if error.is_no_node() || error.is_bad_version() => return Ok(None),
-                Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => pause_after(&error).await,
                 Err(error) => return Err(error.into()),
             }
         }

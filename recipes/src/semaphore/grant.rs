@@ -158,7 +158,7 @@ impl PermitGrantAttempt {
                         return Ok(paths);
                     }
                 }
-                _ if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                _ if error.is_retryable() => retry::pause_after(&error).await,
                 _ => return Err(error.into()),
             }
         }

@@ -80,7 +80,7 @@ pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32
             Err(error) if error.is_bad_version() || error.may_have_applied() => {
                 until_answered(|| client.sync(path)).await?;
             }
-            Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => retry::pause_after(&error).await,
             Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
             Err(error) => return Err(error.into()),
         }
@@ -98,7 +98,7 @@ pub(super) async fn write(client: &Client, limit_path: &str, permits: u32) -> Re
             Ok(_) => return Ok(()),
             Err(error) if error.is_no_node() => {}
             Err(error) if error.is_retryable() => {
-                tokio::time::sleep(retry::RETRY_DELAY).await;
+                retry::pause_after(&error).await;
                 continue;
             }
             Err(error) => return Err(error.into()),

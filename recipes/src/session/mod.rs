@@ -2,5 +2,6 @@
 
 pub mod ambient;
 pub(crate) mod binding;
+pub(crate) mod combiner;
 pub(crate) mod outage;
 pub(crate) mod timeout;

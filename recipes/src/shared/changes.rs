@@ -122,7 +122,7 @@ impl<T> ValueWatcher<T> {
             match self.read_and_watch().await {
                 Ok(Some(change)) => return Some(change),
                 Ok(None) => {}
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) => {
                     self.is_finished = true;
                     return Some(Err(error.into()));

@@ -13,6 +13,7 @@ use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
+use crate::reliable_write::combined::CombinedRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::binding::across_sessions;
@@ -77,28 +78,17 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
 
     /// Sets the value unconditionally, recreating the znode if it was deleted.
     ///
+    /// Concurrent calls through one client are combined, so that only the last value is written.
+    ///
     /// # Errors
     /// Returns [`Error::Indeterminate`] if it is unknown whether the write was applied. See the [module
     /// documentation](super).
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let data = self.encode(value)?;
-        across_sessions(&self.client, |session| self.set_in(session, &data)).await
-    }
-
-    async fn set_in(&self, session: Client, data: &Bytes) -> Result<(), Error> {
-        let description = format!("setting {}", self.path);
-        let mut register = self.register(&session);
-        loop {
-            match register.read().await? {
-                Some((_, stat)) => {
-                    if register.compare_and_set(&description, &stat, data).await? {
-                        return Ok(());
-                    }
-                }
-                // Another client may win the race to create the znode, so the next iteration writes it anyway.
-                None => register.create_if_missing(data).await?,
-            }
-        }
+        let SharedValue { without_receipts, parents, .. } = *self;
+        let register =
+            CombinedRegister { client: self.client.clone(), path: self.path.clone(), without_receipts, parents };
+        register.update(format!("setting {}", self.path), data.clone(), move |_| Some(data.clone())).await.map(drop)
     }
 
     /// Sets the value if it is still at `revision`, and returns the new revision.

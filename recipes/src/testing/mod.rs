@@ -54,6 +54,8 @@ use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 
 pub use clock::PausedClockGuard;
+pub use menagerie_core::embedded::Ensemble;
+pub use menagerie_core::server::ServerId;
 pub use proxy::{FaultProxy, ProxyFault};
 pub use seeded_rng::SeededRngGuard;
 pub use service::{SessionToExpire, TestService};

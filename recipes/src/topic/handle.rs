@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie_core::client::{self, Client, Version};
+use menagerie_core::client::{self, Client, MultiOutcome, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
@@ -13,12 +13,16 @@ use super::message_name::{MESSAGE_PREFIX, sequence_number, sorted_messages};
 use super::reader::{TopicReader, TopicSubscription};
 use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
+use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialSeries;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
+
+/// The maximum number of old messages that a publisher deletes one by one before it lists them instead.
+const MAX_TRIM_STEPS: usize = 16;
 
 /// The policy for deleting a topic's old messages. Publishers apply it.
 ///
@@ -125,6 +129,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
     }
 
     /// Sets how missing directories are handled. The default is [`ParentPolicy::Container`].
+    ///
+    /// The directory of messages is persistent even then.
     #[must_use]
     pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
@@ -152,22 +158,26 @@ impl<T: Send + Sync + 'static> Topic<T> {
             let description = format!("publishing to {}", self.path);
             let mut once = ExactlyOnceWrite::new(&client, &receipts);
             let mut tail = None;
-            loop {
+            let sequence = loop {
                 match once.commit(&description, |multi| series.append(multi, &name, [payload], tail.as_ref())).await {
-                    Ok(created) => break series.renumber_overflowed(created).await?,
+                    Ok(created) => {
+                        let sequence = created.iter().flatten().find_map(created_number);
+                        series.renumber_overflowed(created).await?;
+                        break sequence;
+                    }
                     // The directory's sequence counter has overflowed, or another publisher took the next number.
                     Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
                         tail = series.tail().await?;
                     }
                     Err(Error::Client(error)) if error.is_no_node() => {
                         parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
-                        parents::create_missing_parents(&client, &messages, self.parents, error).await?;
+                        parents::create_missing_parents(&client, &messages, self.messages_policy(), error).await?;
                     }
                     Err(error) => return Err(error),
                 }
-            }
+            };
             if let RetentionPolicy::Last(count) = self.retention
-                && let Err(error) = trim(&client, &messages, count).await
+                && let Err(error) = trim(&client, &messages, count, sequence).await
             {
                 // The publish itself succeeded, and the next one trims again.
                 debug!(path = self.path, %error, "could not delete old topic messages");
@@ -187,7 +197,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// Returns [`Error::Client`] if the server does not allow listing the messages.
     pub async fn subscribe(&self, from: StartPosition) -> Result<TopicSubscription<T>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        let reader = TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.parents, from).await?;
+        let reader =
+            TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.messages_policy(), from).await?;
         Ok(reader.into_subscription())
     }
 
@@ -206,6 +217,12 @@ impl<T: Send + Sync + 'static> Topic<T> {
         format!("{}/messages", self.path)
     }
 
+    /// Returns how the messages directory is created. It is never a container: recreating it would restart the
+    /// sequence numbers, from which subscribers count their missed messages.
+    fn messages_policy(&self) -> ParentPolicy {
+        if self.parents == ParentPolicy::Container { ParentPolicy::Persistent } else { self.parents }
+    }
+
     fn ttl(&self) -> Option<Duration> {
         match self.retention {
             RetentionPolicy::For(time) => Some(time),
@@ -214,8 +231,38 @@ impl<T: Send + Sync + 'static> Topic<T> {
     }
 }
 
-/// Deletes all but the newest `count` messages. Other publishers may be trimming concurrently.
-async fn trim(client: &Client, messages: &str, count: usize) -> Result<(), client::Error> {
+/// Returns the sequence number of a new message, unless the server's counter has overflowed.
+fn created_number(outcome: &MultiOutcome) -> Option<SequenceNumber> {
+    let MultiOutcome::Created { path, .. } = outcome else { return None };
+    sequence_number(path::name(path)).filter(|number| is_from_counter(*number))
+}
+
+/// Deletes all but the newest `count` messages, after the message `newest` was published. Other publishers may be
+/// trimming concurrently.
+///
+/// The names of the expired messages follow from `newest`. Every `count`th publish lists the directory instead, which
+/// finds the messages that an interrupted publisher left behind.
+async fn trim(
+    client: &Client,
+    messages: &str,
+    count: usize,
+    newest: Option<SequenceNumber>,
+) -> Result<(), client::Error> {
+    let kept = count as SequenceNumber;
+    if let Some(newest) = newest.filter(|newest| newest.checked_rem(kept).is_some_and(|rest| rest != 0)) {
+        let Some(mut expired) = newest.checked_sub(kept) else { return Ok(()) };
+        let path_of = |number: SequenceNumber| format!("{messages}/{MESSAGE_PREFIX}{number:010}");
+        for _ in 0..MAX_TRIM_STEPS {
+            let removal = client.delete(&path_of(expired), Version::Any);
+            expired = expired.saturating_sub(1);
+            let older = client.exists(&path_of(expired));
+            match (removal.await, older.await?) {
+                (Err(error), _) if !error.is_no_node() => return Err(error),
+                (_, None) => return Ok(()),
+                _ => {}
+            }
+        }
+    }
     let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
     let paths = old.iter().map(|(_, name)| path::join(messages, name));

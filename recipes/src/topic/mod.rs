@@ -23,7 +23,8 @@
 //! # Failure handling
 //!
 //! - Subscriptions survive reconnects and the deletion of the topic's directories.
-//! - Messages that were deleted before they could be read are counted in [`TopicMessage::missed`].
+//! - Messages that were deleted before they could be read are counted in the next message's
+//!   [`TopicMessage::missed`].
 //! - A payload that cannot be decoded yields an error in its position, and the stream continues.
 //!
 //! # Fencing
@@ -34,7 +35,7 @@
 //!
 //! Messages are persistent or TTL znodes `<topic>/messages/message-<sequence>` that hold the unframed payload. Each
 //! publish also creates a receipt, an ephemeral znode `<topic>/receipts/_r_<uuid>` that exists for one round trip and
-//! makes retries safe.
+//! makes retries safe. The `messages` directory is persistent, because its sequence counter reveals missed messages.
 //!
 //! # Test coverage
 //!
@@ -42,6 +43,7 @@
 
 mod handle;
 mod message_name;
+mod position;
 mod reader;
 mod token;
 

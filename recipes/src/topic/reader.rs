@@ -1,26 +1,27 @@
 //! The subscriber side of a topic, which reads messages in order across reconnects and deleted directories.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use menagerie_core::client::{self, Call, Client, OneshotWatch};
+use menagerie_core::client::{self, Call, Client};
 use menagerie_core::wire::{Stat, Zxid, path};
-use tracing::debug;
 
-use super::message_name::sorted_messages;
+use super::message_name::{sequence_number, sorted_messages};
+use super::position::{Gap, TopicPosition};
 use super::{ResumeToken, StartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
-use crate::common::number::{self, SequenceNumber};
+use crate::common::number::SequenceNumber;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::common::server_clock::created_at;
 use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::watch::child_tracker::{ChildChange, ChildTracker};
 
 /// The maximum number of message reads that are pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
@@ -50,8 +51,14 @@ pub struct TopicMessage<T> {
     pub token: ResumeToken,
     /// The time at which the message was published, by the server's clock.
     pub published: SystemTime,
-    /// The number of messages between the previous one and this one that were deleted before they could be read.
+    /// The number of messages that were deleted before they could be read, since the previous message or the start of
+    /// the subscription. If it is 0, the subscriber has missed nothing.
     pub missed: u32,
+    /// Whether `missed` is exact.
+    ///
+    /// Messages cannot be counted if their directory was deleted, or after a topic has had 2³¹ messages. If any may
+    /// have been lost that way, this is `false` and `missed` is at least 1.
+    pub is_missed_exact: bool,
 }
 
 /// A stream of a topic's messages, created by [`Topic::subscribe`](super::Topic::subscribe).
@@ -102,19 +109,15 @@ pub(super) struct TopicReader<T> {
     messages: String,
     codec: DynCodec<T>,
     parents: ParentPolicy,
-    /// The czxid of the messages directory, or `None` before the first listing.
-    epoch: Option<i64>,
-    /// The lowest sequence number that may be delivered next, or `None` to start at the oldest message.
-    next: Option<SequenceNumber>,
-    /// The number of missed messages that have not been reported yet.
-    missed: u32,
-    listed: VecDeque<(SequenceNumber, String)>,
-    /// The directory's pzxid at the last listing. A znode with a higher czxid is not the one that was listed. The pzxid
-    /// stops advancing on creates once the sequence counter has overflowed.
+    position: TopicPosition,
+    names: ChildTracker,
+    /// The known messages that have not been requested yet.
+    listed: BTreeMap<SequenceNumber, String>,
+    /// The lowest sequence number that has not been requested.
+    next_read: SequenceNumber,
+    /// The directory's pzxid at the last listing. A message up to this czxid is in the directory that was listed.
     listed_at: Zxid,
     pending_reads: VecDeque<PendingMessageRead>,
-    /// The child watch set by the last listing.
-    watch: Option<OneshotWatch>,
     is_finished: bool,
 }
 
@@ -128,30 +131,22 @@ impl<T: Send + 'static> TopicReader<T> {
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {
             client,
+            names: ChildTracker::new(messages.clone()),
             messages,
             codec,
             parents,
-            epoch: None,
-            next: None,
-            missed: 0,
-            listed: VecDeque::new(),
+            position: TopicPosition::default(),
+            listed: BTreeMap::new(),
+            next_read: 0,
             listed_at: Zxid(0),
             pending_reads: VecDeque::new(),
-            watch: None,
             is_finished: false,
         };
-        if let StartPosition::Token(token) = from {
-            reader.epoch = Some(token.epoch);
-            reader.next = Some(token.sequence + 1);
-        }
         // Sync first, so that a lagging server cannot make an older message appear new.
         until_answered(|| reader.client.sync(&reader.messages)).await?;
-        reader.list().await?;
-        if from == StartPosition::Now
-            && let Some((last, _)) = reader.listed.drain(..).next_back()
-        {
-            reader.next = Some(last + 1);
-        }
+        let directory = reader.list().await?;
+        reader.position = TopicPosition::start(from, &directory, &reader.listed);
+        reader.next_read = reader.position.next;
         Ok(reader)
     }
 
@@ -177,30 +172,56 @@ impl<T: Send + 'static> TopicReader<T> {
         None
     }
 
-    /// Delivers the next listed message. If there is none, waits for a change, lists again and returns `None`.
+    /// Reads the next known message, or else waits for a change. Returns `None` if there is nothing to deliver yet.
     async fn step(&mut self) -> Result<Option<Result<TopicMessage<T>, Error>>, client::Error> {
         while self.pending_reads.len() < READ_AHEAD
-            && let Some((sequence, name)) = self.listed.pop_front()
+            && let Some((sequence, name)) = self.listed.pop_first()
         {
-            let path = path::join(&self.messages, &name);
-            self.pending_reads.push_back(PendingMessageRead { sequence, call: self.client.get_data(&path), path });
+            if sequence >= self.next_read {
+                let path = path::join(&self.messages, &name);
+                self.pending_reads.push_back(PendingMessageRead { sequence, call: self.client.get_data(&path), path });
+                self.next_read = sequence + 1;
+            }
         }
         if let Some(PendingMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
-            return match await_or_retry(call, || self.client.get_data(&path)).await {
-                // A different message with the same name, in a recreated directory. The next listing finds it.
-                Ok((_, stat)) if number::is_from_counter(sequence) && stat.czxid > self.listed_at => Ok(None),
-                Ok((data, stat)) => Ok(Some(self.deliver(sequence, &path, &data, &stat))),
+            let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
                 // The message was deleted before it was read. The next message reports it as missed.
-                Err(error) if error.is_no_node() => Ok(None),
-                Err(error) => Err(error),
+                Err(error) if error.is_no_node() => return Ok(None),
+                read => read?,
             };
+            // Events arrive before the replies that show them, so a recreated directory has made the tracker stale.
+            self.apply_events(&mut Context::from_waker(Waker::noop()));
+            if !self.names.is_stale() || stat.czxid <= self.listed_at {
+                return Ok(Some(self.deliver(sequence, &path, &data, &stat)));
+            }
+        } else {
+            poll_fn(|context| {
+                self.apply_events(context);
+                if self.names.is_stale() || !self.listed.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
         }
-        if let Some(watch) = &mut self.watch {
-            let event = poll_fn(|context| watch.poll_changed(context)).await;
-            debug!(path = self.messages, kind = ?event.kind, "topic messages changed");
+        if self.names.is_stale() {
+            self.pending_reads.clear();
+            let directory = self.list().await?;
+            self.position.enter(&directory);
+            self.next_read = self.position.next;
         }
-        self.list().await?;
         Ok(None)
+    }
+
+    fn apply_events(&mut self, context: &mut Context<'_>) {
+        while !self.names.is_stale()
+            && let Poll::Ready(change) = self.names.poll(context)
+        {
+            match change {
+                Some(ChildChange::Created(name)) => self.listed.extend(sorted_messages(vec![name])),
+                Some(ChildChange::Deleted(name)) => {
+                    sequence_number(&name).and_then(|sequence| self.listed.remove(&sequence));
+                }
+                None => {}
+            }
+        }
     }
 
     fn deliver(
@@ -210,40 +231,30 @@ impl<T: Send + 'static> TopicReader<T> {
         data: &Bytes,
         stat: &Stat,
     ) -> Result<TopicMessage<T>, Error> {
-        let gap = self.next.map_or(0, |next| number::count_between(next, sequence));
-        self.missed = self.missed.saturating_add(gap);
-        self.next = Some(sequence + 1);
-        // If decoding fails, `missed` is kept for the next message that decodes.
+        let token = self.position.advance(sequence, stat.czxid);
+        // If decoding fails, the gap is kept for the next message that decodes.
         let payload = self.codec.decode(data).map_err(|source| Error::payload(path, source))?;
-        Ok(TopicMessage {
-            payload,
-            token: ResumeToken { epoch: self.epoch.unwrap_or_default(), sequence },
-            published: created_at(stat),
-            missed: std::mem::take(&mut self.missed),
-        })
+        let Gap { counted, is_open_ended } = std::mem::take(&mut self.position.gap);
+        let missed = counted.max(is_open_ended.into());
+        Ok(TopicMessage { payload, token, published: created_at(stat), missed, is_missed_exact: !is_open_ended })
     }
 
-    /// Lists the new messages and sets a watch for later ones.
-    async fn list(&mut self) -> Result<(), client::Error> {
-        self.watch = None;
-        let (names, stat, watch) = loop {
-            match until_answered(|| self.client.get_children_and_watch(&self.messages)).await {
-                // The directory never existed or was deleted while empty. Create it so that it can be watched.
+    /// Lists the messages, and returns the `Stat` of their directory.
+    async fn list(&mut self) -> Result<Stat, client::Error> {
+        loop {
+            match self.names.list_with_stat(&self.client).await {
+                // The directory never existed or was deleted. Create it, so that the position can refer to it.
                 Err(error) if error.is_no_node() => {
                     parents::create_missing_parents(&self.client, &self.messages, self.parents, error).await?;
                 }
-                listed => break listed?,
+                listed => {
+                    let (names, stat) = listed?;
+                    self.listed = sorted_messages(names).into_iter().collect();
+                    // After the overflow, creates no longer advance the pzxid, but each append writes the directory.
+                    self.listed_at = stat.pzxid.max(stat.mzxid);
+                    return Ok(stat);
+                }
             }
-        };
-        self.watch = Some(watch);
-        self.listed_at = stat.pzxid;
-        let epoch = stat.czxid.0;
-        if self.epoch.replace(epoch).is_some_and(|known| known != epoch) {
-            debug!(path = self.messages, "topic directory was recreated; sequence numbers restart");
-            self.next = None;
         }
-        let is_new = |sequence: SequenceNumber| self.next.is_none_or(|next| sequence >= next);
-        self.listed = sorted_messages(names).into_iter().filter(|(sequence, _)| is_new(*sequence)).collect();
-        Ok(())
     }
 }

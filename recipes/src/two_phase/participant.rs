@@ -129,7 +129,7 @@ impl TwoPhaseParticipant {
             match multi.commit().await {
                 Ok(_) => return Ok(VoteOutcome::Counted),
                 // Retrying is safe: if the vote was applied, the retry fails its version check.
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) => return self.resolve_rejected_vote(vote, error).await,
             }
         }

@@ -125,7 +125,7 @@ impl TwoPhaseNode {
                     return TwoPhaseRecord::decode(&self.path, &data)?.decision.ok_or_else(|| self.missing_decision());
                 }
                 // Retrying is safe: if the write was applied, the retry fails its version check.
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) if error.is_bad_version() => return self.read_decision().await,
                 Err(error) => return Err(error.into()),
             }
@@ -143,7 +143,7 @@ impl TwoPhaseNode {
                 .fold(self.client.multi(), |multi, name| multi.check(&self.participant_path(name), VOTED_VERSION));
             match votes.set_data(&self.path, data.clone(), INITIAL_VERSION).commit().await {
                 Ok(_) => return Ok(Some(TwoPhaseDecision::Committed)),
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) if error.is_bad_version() || error.is_no_node() => {
                     debug!(path = self.path, %error, "commit not applied; rereading the transaction");
                     return Ok(self.read_latest().await?.record.decision);
@@ -165,7 +165,7 @@ impl TwoPhaseNode {
     fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> Result<VoteTally, Error> {
         let mut missing = Vec::new();
         for name in &record.participants {
-            let Some((_, data, stat)) = children.children().find(|(child, ..)| child == name) else {
+            let Some((data, stat)) = children.get(name) else {
                 return Ok(VoteTally::No(format!("the znode of participant {name} is missing")));
             };
             match TwoPhaseVote::decode(&self.participant_path(name), data)? {
@@ -219,7 +219,7 @@ impl TwoPhaseNode {
             };
             match multi.commit().await {
                 Ok(_) => return Ok((!is_last).then_some(state)),
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) if is_concurrent_ack(&error) => {
                     debug!(path = self.path, %error, "concurrent acknowledgement; retrying");
                 }

@@ -85,7 +85,7 @@ impl TxnCommitter<'_> {
                 }
                 return classify_failure(plan, 1, error).map(Some);
             } else if error.is_retryable() && !error.may_have_applied() {
-                tokio::time::sleep(retry::RETRY_DELAY).await;
+                retry::pause_after(&error).await;
                 continue;
             } else if lost_reply.is_none() && !error.may_have_applied() {
                 return Err(error.into());

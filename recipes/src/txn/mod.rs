@@ -25,6 +25,9 @@
 //! A transaction is atomic and serializable. It commits only if no znode that it read has changed, and no znode that it
 //! found missing has been created. Otherwise the closure runs again, up to [`TxnRunner::attempts`] times in total.
 //!
+//! Transactions on one client that conflicted on the same znode retry one at a time, so they do not keep conflicting
+//! with each other.
+//!
 //! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
 //! consistent snapshot.
 //!
@@ -66,21 +69,27 @@ mod plan;
 mod transaction;
 mod witness;
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
+use tokio::sync::oneshot;
 use tracing::{Instrument, debug, debug_span};
 
 use crate::common::error::Error;
 use crate::common::random;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
+use crate::session::combiner::{self, Callers};
 use commit::{CommitOutcome, TxnCommitter};
 
 pub use transaction::TxnContext;
 
 /// The default maximum number of times that the closure runs.
 const DEFAULT_ATTEMPTS: usize = 50;
+
+/// How long a retry can hold back the next one. The limit prevents a deadlock if one closure waits for another.
+const MAX_TURN: Duration = Duration::from_secs(1);
 
 /// The default directory of the witness znodes.
 const DEFAULT_WITNESS_DIR: &str = "/txn-witnesses";
@@ -145,7 +154,7 @@ impl TxnRunner {
         E: From<Error>,
     {
         let client = ambient::select(self.client.clone(), &self.witnesses).await?;
-        let mut attempt = 0;
+        let (mut attempt, mut turn) = (0, None);
         loop {
             let transaction = TxnContext::begin(&client, attempt > 0);
             let result = work(transaction.clone()).instrument(debug_span!("txn.attempt", attempt)).await;
@@ -160,6 +169,7 @@ impl TxnRunner {
                 }
             };
             let outcome = across_sessions(&client, finish).await?;
+            drop(turn.take());
             let CommitOutcome::Conflict(path) = outcome else { return result };
             attempt += 1;
             debug!(path, attempt, "transaction conflict");
@@ -167,6 +177,8 @@ impl TxnRunner {
                 return Err(Error::Conflict { path, attempts: attempt }.into());
             }
             back_off(attempt).await;
+            // Turns are only an optimization. If the session has ended, the attempt reports that.
+            turn = combiner::call(&client.bind_session(), &path, String::new(), (), grant_turns).await.ok();
         }
     }
 }
@@ -182,4 +194,13 @@ impl Default for TxnRunner {
 async fn back_off(attempt: usize) {
     let max_us = 1000 << attempt.min(8);
     tokio::time::sleep(Duration::from_micros(random::below(max_us))).await;
+}
+
+/// Lets the transactions that conflicted on one znode retry one at a time. A turn ends when its sender is dropped.
+async fn grant_turns(callers: Callers<(), oneshot::Sender<Infallible>>) -> Infallible {
+    loop {
+        let ((id, ()), (turn, ended)) = (callers.oldest().await, oneshot::channel());
+        callers.reply(id, Ok(turn));
+        drop(tokio::time::timeout(MAX_TURN, ended).await);
+    }
 }

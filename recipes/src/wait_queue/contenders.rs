@@ -1,14 +1,15 @@
 //! Listing and watching the contenders in a wait queue, without joining it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use menagerie_core::client::{Client, OneshotWatch};
-use menagerie_core::wire::path;
+use menagerie_core::wire::{Stat, path};
 
 use super::queue::sorted_contenders;
 use crate::common::error::Error;
@@ -63,7 +64,14 @@ pub(crate) async fn list(
 /// Returns a stream that yields the contender list now and whenever a contender joins or leaves. It ends after its
 /// first error.
 pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl NamingScheme) -> ContenderStream {
-    let start = ContenderStreamState { client, directory, naming: Box::new(naming), watch: None, last: None };
+    let start = ContenderStreamState {
+        client,
+        directory,
+        naming: Box::new(naming),
+        watch: None,
+        last: None,
+        known: BTreeMap::new(),
+    };
     let lists = stream::try_unfold(start, async |mut state| Ok(Some((state.step().await?, state))));
     ContenderStream { lists: Box::pin(lists) }
 }
@@ -116,6 +124,8 @@ struct ContenderStreamState {
     /// The watch set by the last listing, which fires when that listing becomes stale.
     watch: Option<OneshotWatch>,
     last: Option<Vec<ContenderInfo>>,
+    /// The contenders in `last` by path, each with a watch that fires when it must be read again.
+    known: BTreeMap<String, (ContenderInfo, OneshotWatch)>,
 }
 
 impl ContenderStreamState {
@@ -140,12 +150,32 @@ impl ContenderStreamState {
                 }
                 Err(error) => return Err(error.into()),
             };
-            let queue = read_contenders(&self.client, &self.directory, self.naming.as_ref(), names).await?;
+            let queue = self.read_changed(names).await?;
             if self.last.as_ref() != Some(&queue) {
                 self.last = Some(queue.clone());
                 return Ok(queue);
             }
         }
+    }
+
+    /// Returns the contenders among `names`. Reads only the ones that are new or have been written.
+    async fn read_changed(&mut self, names: Vec<String>) -> Result<Vec<ContenderInfo>, Error> {
+        let ContenderStreamState { client, directory, naming, known, .. } = self;
+        let queue = sorted_contenders(client, naming.as_ref(), directory, names).await?;
+        let paths: Vec<_> = queue.iter().map(|name| path::join(directory, name)).collect();
+        known.retain(|_, (_, watch)| watch.poll_changed(&mut Context::from_waker(Waker::noop())).is_pending());
+        // Send all reads before awaiting any, so that they share one round trip.
+        let unknown = paths.iter().filter(|path| !known.contains_key(*path));
+        let reads: Vec<_> = unknown.map(|path| (client.get_data_and_watch(path), path.clone())).collect();
+        for (read, path) in reads {
+            match await_or_retry(read, || client.get_data_and_watch(&path)).await {
+                Ok((data, stat, watch)) => drop(known.insert(path.clone(), (decode(path, &data, &stat), watch))),
+                // The contender left after the listing.
+                Err(error) if error.is_no_node() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(paths.iter().filter_map(|path| Some(known.get(path)?.0.clone())).collect())
     }
 }
 
@@ -162,23 +192,25 @@ async fn read_contenders(
     let mut found = Vec::with_capacity(reads.len());
     for (read, path) in reads {
         match await_or_retry(read, || client.get_data(&path)).await {
-            Ok((data, stat)) => {
-                let (header, body) = OwnerHeader::decode(&data);
-                let (payload, revocation) = revocation_request::split(&body);
-                found.push(ContenderInfo {
-                    path,
-                    session: stat.ephemeral_owner,
-                    payload,
-                    revocation,
-                    token: header.as_ref().and_then(|header| header.token).unwrap_or(stat.czxid.into()),
-                    owner: header.map(|header| header.owner),
-                    since: created_at(&stat),
-                });
-            }
+            Ok((data, stat)) => found.push(decode(path, &data, &stat)),
             // The contender left after the listing.
             Err(error) if error.is_no_node() => {}
             Err(error) => return Err(error.into()),
         }
     }
     Ok(found)
+}
+
+fn decode(path: String, data: &Bytes, stat: &Stat) -> ContenderInfo {
+    let (header, body) = OwnerHeader::decode(data);
+    let (payload, revocation) = revocation_request::split(&body);
+    ContenderInfo {
+        path,
+        session: stat.ephemeral_owner,
+        payload,
+        revocation,
+        token: header.as_ref().and_then(|header| header.token).unwrap_or(stat.czxid.into()),
+        owner: header.map(|header| header.owner),
+        since: created_at(stat),
+    }
 }

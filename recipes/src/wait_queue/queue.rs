@@ -128,7 +128,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
                     Ok(Some((path, stat))) => return Ok(OwnedNode { path, czxid: stat.czxid }),
                     Ok(None) => may_exist = false,
                     Err(error) if error.is_retryable() => {
-                        tokio::time::sleep(retry::RETRY_DELAY).await;
+                        retry::pause_after(&error).await;
                         continue;
                     }
                     Err(error) => return Err(error.into()),

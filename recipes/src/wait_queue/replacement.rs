@@ -56,7 +56,7 @@ impl ReplacementNode {
                 Some((_, ErrorCode::NoNode)) => {
                     return Err(Error::lost(error.path().unwrap_or_default(), LossReason::NodeDeleted));
                 }
-                _ if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                _ if error.is_retryable() => retry::pause_after(&error).await,
                 _ => return Err(error.into()),
             }
         }

@@ -25,10 +25,12 @@ pub(crate) async fn request(
             Ok(_) => return Ok(true),
             // If an earlier attempt was applied, the holder may already have released in response.
             Err(error) if error.is_no_node() => return Ok(may_have_applied),
-            Err(error) if error.is_retryable() => may_have_applied |= error.may_have_applied(),
+            Err(error) if error.is_retryable() => {
+                may_have_applied |= error.may_have_applied();
+                retry::pause_after(&error).await;
+            }
             Err(error) => return Err(error.into()),
         }
-        tokio::time::sleep(retry::RETRY_DELAY).await;
     }
 }
 

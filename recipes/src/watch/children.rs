@@ -1,114 +1,130 @@
 //! A cache of a znode's children and their data. Each change rereads only the affected znode. The parent may be
 //! missing, deleted or recreated at any time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, OneshotWatch};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, path};
 
-use super::directory::CachedChildList;
+use super::child_tracker::{ChildChange, ChildTracker};
 use crate::common::error::Error;
-use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::retry::await_or_retry;
 
 /// A znode's children and their data as last read, with a watch on each.
 pub(crate) struct ChildrenCache {
     client: Client,
     path: String,
-    directory: CachedChildList,
+    names: ChildTracker,
     /// The cached children, keyed by name.
-    cached: BTreeMap<String, CachedChild>,
-    /// An existence watch on the parent znode, set while the parent is missing.
-    missing: Option<OneshotWatch>,
-}
-
-struct CachedChild {
-    data: Bytes,
-    stat: Stat,
-    watch: OneshotWatch,
+    cached: BTreeMap<String, (Bytes, Stat)>,
+    /// The children that may have been created, written or deleted since they were last read.
+    unread: BTreeSet<String>,
+    /// The data watches of the cached children. Each resolves with the child's name.
+    watches: FuturesUnordered<Pin<Box<dyn Future<Output = String> + Send + Sync>>>,
 }
 
 impl ChildrenCache {
+    /// Creates a cache that lists the children again whenever one is created or deleted. It sets only one-shot watches,
+    /// so the caller may watch the parent too.
     pub(crate) fn new(client: Client, path: String) -> Self {
-        let directory = CachedChildList::new(path.clone());
-        ChildrenCache { client, path, directory, cached: BTreeMap::new(), missing: None }
+        let names = ChildTracker::with_oneshot_watches(path.clone());
+        let (cached, unread, watches) = Default::default();
+        ChildrenCache { client, path, names, cached, unread, watches }
+    }
+
+    /// Creates a cache that lists the children only once per connection, if the server has persistent watches.
+    pub(crate) fn incremental(client: Client, path: String) -> Self {
+        ChildrenCache { names: ChildTracker::new(path.clone()), ..ChildrenCache::new(client, path) }
     }
 
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Clears the cache and switches to a new session.
+    /// Switches to a new session. The old session's watches have fired, so the next refresh rereads everything.
     pub(crate) fn switch_session(&mut self, client: Client) {
-        *self = ChildrenCache::new(client, std::mem::take(&mut self.path));
+        self.client = client;
     }
 
     /// Rereads everything that may have changed since the last refresh. Cancel safe.
     pub(crate) async fn refresh(&mut self) -> Result<(), Error> {
-        loop {
-            match self.directory.refresh(&self.client).await {
-                Ok(_) => {
-                    self.missing = None;
-                    return self.read_children().await;
-                }
-                Err(error) if !error.is_no_node() => return Err(error.into()),
-                Err(_) => self.cached.clear(),
-            }
-            let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
-            if stat.is_none() {
-                self.missing = Some(watch);
-                return Ok(());
-            }
+        self.refresh_with(|_, _| {}).await
+    }
+
+    /// Like [`ChildrenCache::refresh`], but passes each reread child to `on_read`, with `None` if it is gone.
+    pub(crate) async fn refresh_with(
+        &mut self,
+        mut on_read: impl FnMut(&str, Option<(&Bytes, &Stat)>),
+    ) -> Result<(), Error> {
+        self.collect_events(&mut Context::from_waker(Waker::noop()));
+        if self.names.is_stale() {
+            let listed: BTreeSet<String> = match self.names.list(&self.client).await {
+                Err(error) if error.is_no_node() => BTreeSet::new(),
+                names => names?.into_iter().collect(),
+            };
+            self.unread.extend(self.cached.keys().filter(|name| !listed.contains(*name)).cloned());
+            self.unread.extend(listed.into_iter().filter(|name| !self.cached.contains_key(name)));
         }
+        // Send all reads before awaiting any, so that they share one round trip.
+        let read = |name: &str| self.client.get_data_and_watch(&path::join(&self.path, name));
+        let reads: Vec<_> = self.unread.iter().map(|name| (name.clone(), read(name))).collect();
+        for (name, call) in reads {
+            match await_or_retry(call, || read(&name)).await {
+                Ok((data, stat, watch)) => {
+                    on_read(&name, Some((&data, &stat)));
+                    self.cached.insert(name.clone(), (data, stat));
+                    let name = name.clone();
+                    self.watches.push(Box::pin(async move {
+                        watch.changed().await;
+                        name
+                    }));
+                }
+                Err(error) if error.is_no_node() => {
+                    on_read(&name, None);
+                    self.cached.remove(&name);
+                }
+                Err(error) => return Err(error.into()),
+            }
+            self.unread.remove(&name);
+        }
+        Ok(())
     }
 
     /// Iterates over the cached children in name order.
     pub(crate) fn children(&self) -> impl Iterator<Item = (&str, &Bytes, &Stat)> {
-        self.cached.iter().map(|(name, child)| (name.as_str(), &child.data, &child.stat))
+        self.cached.iter().map(|(name, (data, stat))| (name.as_str(), data, stat))
     }
 
-    /// Waits until a watch fires, which means that the cache needs a refresh.
+    /// Returns the data and `Stat` of the child `name`.
+    pub(crate) fn get(&self, name: &str) -> Option<&(Bytes, Stat)> {
+        self.cached.get(name)
+    }
+
+    /// Waits until the cache needs a refresh.
     pub(crate) async fn changed(&mut self) {
-        poll_fn(|context| self.poll_changed(context)).await;
+        poll_fn(|context| {
+            self.collect_events(context);
+            if self.names.is_stale() || !self.unread.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 
-    fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let mut has_changed = match &mut self.missing {
-            Some(watch) => watch.poll_changed(context).is_ready(),
-            None => self.directory.poll_changed(context).is_ready(),
-        };
-        if has_changed {
-            self.missing = None;
-        }
-        // Evict children whose watch has fired, so that the next refresh rereads them.
-        self.cached.retain(|_, child| {
-            let is_unchanged = child.watch.poll_changed(context).is_pending();
-            has_changed |= !is_unchanged;
-            is_unchanged
-        });
-        if has_changed { Poll::Ready(()) } else { Poll::Pending }
-    }
-
-    async fn read_children(&mut self) -> Result<(), Error> {
-        self.cached.retain(|name, _| self.directory.contains(name));
-        // Send all reads before awaiting any, so that they share one round trip.
-        let unread = self.directory.names().iter().filter(|name| !self.cached.contains_key(*name));
-        let reads: Vec<_> = unread
-            .map(|name| {
-                let child = path::join(&self.path, name);
-                (name.clone(), self.client.get_data_and_watch(&child), child)
-            })
-            .collect();
-        for (name, read, child) in reads {
-            match await_or_retry(read, || self.client.get_data_and_watch(&child)).await {
-                Ok((data, stat, watch)) => drop(self.cached.insert(name, CachedChild { data, stat, watch })),
-                // The child was deleted after the listing. The child watch on the parent reports that too.
-                Err(error) if error.is_no_node() => {}
-                Err(error) => return Err(error.into()),
+    fn collect_events(&mut self, context: &mut Context<'_>) {
+        while !self.names.is_stale()
+            && let Poll::Ready(change) = self.names.poll(context)
+        {
+            // A cached child's own watch reports its deletion.
+            if let Some(ChildChange::Created(name)) = change {
+                self.unread.insert(name);
             }
         }
-        Ok(())
+        while let Poll::Ready(Some(name)) = self.watches.poll_next_unpin(context) {
+            self.unread.insert(name);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Local copies of znodes that watches keep up to date.
 
+pub(crate) mod child_tracker;
 pub(crate) mod children;
 pub(crate) mod directory;
 pub(crate) mod mirror;

@@ -21,6 +21,11 @@ pub(crate) trait StateSource: Send + 'static {
     /// Reads the current state, and sets a watch on every znode that it depends on.
     fn read(&mut self) -> impl Future<Output = Result<Self::State, Error>> + Send;
 
+    /// Returns `true` if `new` need not be published after `old`.
+    fn is_same(old: &Self::State, new: &Self::State) -> bool {
+        old == new
+    }
+
     /// Waits until the state may have changed. Returns immediately if no watch is set.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 }
@@ -77,7 +82,7 @@ async fn update_until_error<S: StateSource>(source: &mut S, sender: &watch::Send
             Err(error) => return error,
         };
         sender.send_if_modified(|state| {
-            let has_changed = *state != now;
+            let has_changed = !S::is_same(state, &now);
             *state = now;
             has_changed
         });

@@ -74,6 +74,13 @@ pub(crate) async fn wait_for_requests(proxy: &FaultProxy, op: OpCode, count: usi
     Ok(())
 }
 
+/// Returns the number of reads and writes that the proxy has received.
+pub(crate) fn total_requests(proxy: &FaultProxy) -> usize {
+    let reads = [OpCode::Exists, OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetData, OpCode::Sync];
+    let writes = [OpCode::Create2, OpCode::CreateContainer, OpCode::Delete, OpCode::Multi, OpCode::SetData];
+    reads.into_iter().chain(writes).map(|op| proxy.request_count(op)).sum()
+}
+
 /// Waits until `path` has exactly `count` children, and returns their sorted names.
 pub(crate) async fn wait_for_children(service: &TestService, path: &str, count: usize) -> TestResult<Vec<String>> {
     eventually(&format!("{path} has {count} children"), || service.children(path), |names| names.len() == count).await

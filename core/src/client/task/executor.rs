@@ -12,10 +12,11 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
+use super::close_delay::{CloseDelay, CloseDelays, MAX_CLOSE_DELAY};
 use crate::client::Error;
 
-/// How long a runtime that is shutting down waits for each of the two threads. The session thread only has to write
-/// close requests, and other tasks cannot block it.
+/// How long a runtime that is shutting down waits for each of the two threads, in addition to [`MAX_CLOSE_DELAY`]. The
+/// session thread then only has to write close requests, and other tasks cannot block it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The threads of each runtime that has clients.
@@ -28,6 +29,8 @@ pub(crate) struct SessionExecutor {
     runtime: Handle,
     /// Keeps the dedicated threads alive, if the client uses them.
     threads: Option<Arc<ClientThreads>>,
+    /// The guards that postpone closing this client.
+    close_delays: CloseDelays,
 }
 
 /// The threads that the clients of one runtime share.
@@ -38,6 +41,8 @@ struct ClientThreads {
     session: RuntimeThread,
     /// Holds `None` if the thread could not be spawned.
     background: OnceLock<Option<RuntimeThread>>,
+    /// The guards that postpone stopping the threads when `parent` shuts down.
+    close_delays: CloseDelays,
 }
 
 /// A thread with its own runtime. Dropping this handle stops the thread.
@@ -60,7 +65,7 @@ impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         self.stop_tx = None;
         // Nothing is ever sent, so this returns when the thread has finished or the timeout elapses.
-        let _done = self.done_rx.recv_timeout(SHUTDOWN_TIMEOUT);
+        let _done = self.done_rx.recv_timeout(MAX_CLOSE_DELAY + SHUTDOWN_TIMEOUT);
     }
 }
 
@@ -72,11 +77,31 @@ impl SessionExecutor {
     pub(crate) fn new(dedicated_thread: bool) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(Error::invalid)?;
         if !dedicated_thread {
-            return Ok(SessionExecutor { runtime, threads: None });
+            return Ok(SessionExecutor { runtime, threads: None, close_delays: CloseDelays::default() });
         }
         let threads = ClientThreads::of(runtime)
             .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
-        Ok(SessionExecutor { runtime: threads.session.runtime.clone(), threads: Some(threads) })
+        Ok(SessionExecutor {
+            runtime: threads.session.runtime.clone(),
+            threads: Some(threads),
+            close_delays: CloseDelays::default(),
+        })
+    }
+
+    pub(crate) fn delay_close(&self) -> CloseDelay {
+        CloseDelay::new(self.threads.iter().map(|threads| &threads.close_delays).chain([&self.close_delays]))
+    }
+
+    /// Calls `close` once this client's [`CloseDelay`] guards allow it, which is at once if there are none.
+    pub(crate) fn after_close_delays(&self, close: impl FnOnce() + Send + 'static) {
+        if self.close_delays.is_empty() {
+            return close();
+        }
+        let close_delays = self.close_delays.clone();
+        self.spawn(async move {
+            close_delays.wait().await;
+            close();
+        });
     }
 
     /// Spawns `work` beside the session task. It runs until it completes or the runtime shuts down.
@@ -109,8 +134,9 @@ impl ClientThreads {
         if let Some(threads) = running.iter().filter_map(Weak::upgrade).find(is_usable) {
             return Ok(threads);
         }
-        let session = spawn_thread("menagerie-session", &parent)?;
-        let threads = Arc::new(ClientThreads { parent, session, background: OnceLock::new() });
+        let close_delays = CloseDelays::default();
+        let session = spawn_thread("menagerie-session", &parent, close_delays.clone())?;
+        let threads = Arc::new(ClientThreads { parent, session, background: OnceLock::new(), close_delays });
         running.push(Arc::downgrade(&threads));
         Ok(threads)
     }
@@ -118,7 +144,7 @@ impl ClientThreads {
     /// Returns the runtime of the background thread, or `None` if that thread cannot be spawned.
     fn background(&self) -> Option<&Handle> {
         let thread = self.background.get_or_init(|| {
-            spawn_thread("menagerie-background", &self.parent)
+            spawn_thread("menagerie-background", &self.parent, self.close_delays.clone())
                 .inspect_err(|error| tracing::warn!(%error, "cannot spawn the background thread; using the session's"))
                 .ok()
         });
@@ -133,7 +159,7 @@ impl RuntimeThread {
 }
 
 /// Spawns a thread with its own runtime. The thread stops when `parent` shuts down, at the latest.
-fn spawn_thread(name: &str, parent: &Handle) -> io::Result<RuntimeThread> {
+fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelays) -> io::Result<RuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
     let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();
@@ -150,7 +176,7 @@ fn spawn_thread(name: &str, parent: &Handle) -> io::Result<RuntimeThread> {
         runtime.block_on(async {
             tokio::select! {
                 _ = keep_alive_rx => {}
-                _ = stop_rx => {}
+                _ = stop_rx => close_delays.wait().await,
             }
         });
         // Dropping the runtime drops the session tasks, which send `closeSession`.

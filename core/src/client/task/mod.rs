@@ -3,6 +3,7 @@
 pub(crate) mod chain;
 pub(crate) mod chroot_state;
 pub(crate) mod clock;
+pub(crate) mod close_delay;
 pub(crate) mod completion;
 pub(crate) mod event_queue;
 pub(crate) mod executor;

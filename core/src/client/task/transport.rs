@@ -336,6 +336,13 @@ impl SessionDriver {
 /// session.
 impl Drop for SessionDriver {
     fn drop(&mut self) {
+        // Calls that are still wanted, such as the delete of a durable lock, go out before the close.
+        while let Ok(command) = self.commands.try_recv() {
+            self.session.handle(self.now(), command);
+        }
+        if matches!(self.stream_state, StreamState::Open(_)) {
+            self.session.transmit(self.now(), &mut self.out);
+        }
         if let StreamState::Open(stream) = &mut self.stream_state
             && self.session.write_final_close(self.start.elapsed(), &mut self.out)
         {

@@ -1,8 +1,7 @@
-//! Computes cache events by diffing consecutive snapshots.
+//! Computes cache events by comparing the changed paths of consecutive snapshots.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
-use std::iter::Peekable;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,7 +10,7 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::watch;
 
 use super::MirrorState;
-use super::snapshot::{CacheEntries, CacheEntry, CachedNode};
+use super::snapshot::{CacheEntry, CachedNode};
 use crate::common::error::Error;
 
 /// A change to the contents or the connection state of a cache.
@@ -100,6 +99,8 @@ pub struct CacheEventStream<T> {
 struct CacheEventReader<T> {
     view: watch::Receiver<MirrorState<T>>,
     seen: MirrorState<T>,
+    /// The position of `seen` in the change log.
+    position: u64,
     queue: VecDeque<Result<CacheEvent<T>, Error>>,
 }
 
@@ -107,7 +108,7 @@ impl<T: Send + Sync + 'static> CacheEventStream<T> {
     pub(super) fn new(mut view: watch::Receiver<MirrorState<T>>) -> Self {
         // Treat the current state as unseen, so that the stream starts with the existing znodes.
         view.mark_changed();
-        let reader = CacheEventReader { view, seen: MirrorState::default(), queue: VecDeque::new() };
+        let reader = CacheEventReader { view, seen: MirrorState::default(), position: 0, queue: VecDeque::new() };
         CacheEventStream { items: stream::unfold(reader, CacheEventReader::next).fuse().boxed() }
     }
 
@@ -138,8 +139,11 @@ impl<T> CacheEventReader<T> {
         while self.queue.is_empty() {
             // `changed` fails only after the updater task has ended and its final state has been seen.
             self.view.changed().await.ok()?;
-            let new = self.view.borrow_and_update().clone();
-            diff_states(&self.seen, &new, &mut self.queue);
+            let (new, changed) = {
+                let view = self.view.borrow_and_update();
+                (view.without_log(), view.changes.read_from(&mut self.position))
+            };
+            diff_states(&self.seen, &new, changed, &mut self.queue);
             self.seen = new;
         }
         let item = self.queue.pop_front()?;
@@ -147,14 +151,20 @@ impl<T> CacheEventReader<T> {
     }
 }
 
-/// Appends the events that lead from `old` to `new`.
-fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDeque<Result<CacheEvent<T>, Error>>) {
+/// Appends the events that lead from `old` to `new`. Compares only the `changed` paths, if they are known.
+fn diff_states<T>(
+    old: &MirrorState<T>,
+    new: &MirrorState<T>,
+    changed: Option<BTreeSet<Arc<str>>>,
+    events: &mut VecDeque<Result<CacheEvent<T>, Error>>,
+) {
     // A new reader starts with `is_current == false`, so it skips suspensions from before its creation.
     if old.is_current && new.suspensions > old.suspensions {
         events.push_back(Ok(CacheEvent::Suspended));
     }
-    if !Arc::ptr_eq(&old.snapshot.entries, &new.snapshot.entries) {
-        diff_entries(&old.snapshot.entries, &new.snapshot.entries, events);
+    let (before, after) = (&old.snapshot.entries, &new.snapshot.entries);
+    for path in changed.unwrap_or_else(|| before.keys().chain(after.keys()).cloned().collect()) {
+        diff_entry(before.get(&path), after.get(&path), events);
     }
     if new.syncs > old.syncs {
         events.push_back(Ok(CacheEvent::Resynced));
@@ -165,24 +175,6 @@ fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDe
     if let (None, Some(error)) = (&old.fatal_error, &new.fatal_error) {
         events.push_back(Err(error.clone()));
     }
-}
-
-/// Appends an event for each znode that differs, walking both maps in path order.
-fn diff_entries<T>(old: &CacheEntries<T>, new: &CacheEntries<T>, events: &mut VecDeque<Result<CacheEvent<T>, Error>>) {
-    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
-    while let Some(path) = next_path(&mut old, &mut new) {
-        let before = old.next_if(|(known, _)| **known == path).map(|(_, entry)| entry);
-        let after = new.next_if(|(known, _)| **known == path).map(|(_, entry)| entry);
-        diff_entry(before, after, events);
-    }
-}
-
-fn next_path<'a, T: 'a>(
-    old: &mut Peekable<impl Iterator<Item = (&'a Arc<str>, &'a CacheEntry<T>)>>,
-    new: &mut Peekable<impl Iterator<Item = (&'a Arc<str>, &'a CacheEntry<T>)>>,
-) -> Option<Arc<str>> {
-    let paths = [old.peek().map(|(path, _)| *path), new.peek().map(|(path, _)| *path)];
-    paths.into_iter().flatten().min().cloned()
 }
 
 fn diff_entry<T>(

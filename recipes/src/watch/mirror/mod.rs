@@ -3,11 +3,13 @@
 //! The subtree is read once, and after that only the znodes that a persistent watch reports are reread. It is reread in
 //! full after every reconnect, because persistent watches do not replay missed events.
 
+mod change_log;
 mod events;
 mod scope;
 mod snapshot;
 mod updater;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use tokio::sync::watch;
 
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
+use change_log::ChangeLog;
 use updater::MirrorUpdater;
 
 pub use events::{CacheEvent, CacheEventStream};
@@ -35,6 +38,8 @@ pub(crate) struct TreeMirror<T> {
 /// The mirrored znodes, and how up to date they are.
 struct MirrorState<T> {
     snapshot: CacheSnapshot<T>,
+    /// The recent changes to `snapshot`.
+    changes: ChangeLog,
     /// The number of completed full reads.
     syncs: u64,
     /// The number of times `is_current` has changed to `false`.
@@ -72,6 +77,14 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
         self.view.borrow().snapshot.clone()
     }
 
+    /// Returns the current snapshot and the paths that changed since the last call with `position`, which starts at 0.
+    /// The paths are `None` if any path may have changed.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only service discovery uses it"))]
+    pub(crate) fn changes_since(&self, position: &mut u64) -> (CacheSnapshot<T>, Option<BTreeSet<Arc<str>>>) {
+        let view = self.view.borrow();
+        (view.snapshot.clone(), view.changes.read_from(position))
+    }
+
     pub(crate) fn is_current(&self) -> bool {
         self.view.borrow().is_current
     }
@@ -85,6 +98,7 @@ impl<T> Default for MirrorState<T> {
     fn default() -> Self {
         MirrorState {
             snapshot: CacheSnapshot::default(),
+            changes: ChangeLog::default(),
             syncs: 0,
             suspensions: 0,
             is_current: false,
@@ -93,9 +107,11 @@ impl<T> Default for MirrorState<T> {
     }
 }
 
-impl<T> Clone for MirrorState<T> {
-    fn clone(&self) -> Self {
-        MirrorState { snapshot: self.snapshot.clone(), fatal_error: self.fatal_error.clone(), ..*self }
+impl<T> MirrorState<T> {
+    /// Returns a copy without the change log, in constant time.
+    fn without_log(&self) -> Self {
+        let (snapshot, fatal_error) = (self.snapshot.clone(), self.fatal_error.clone());
+        MirrorState { snapshot, changes: ChangeLog::default(), fatal_error, ..*self }
     }
 }
 

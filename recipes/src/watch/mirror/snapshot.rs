@@ -1,11 +1,11 @@
 //! Immutable snapshots of a mirrored subtree.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use menagerie_core::client;
 use menagerie_core::wire::{Stat, path};
+use rpds::RedBlackTreeMapSync;
 
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
@@ -57,10 +57,13 @@ pub struct CachedNode<T> {
 /// # Ok(()) });
 /// ```
 pub struct CacheSnapshot<T> {
-    pub(super) entries: Arc<CacheEntries<T>>,
+    pub(super) entries: CacheEntries<T>,
+    /// The number of readable entries.
+    readable: usize,
 }
 
-pub(super) type CacheEntries<T> = BTreeMap<Arc<str>, CacheEntry<T>>;
+/// A persistent map: a change copies only the tree nodes above the changed entry.
+pub(super) type CacheEntries<T> = RedBlackTreeMapSync<Arc<str>, CacheEntry<T>>;
 
 /// The cached state of one znode. An unchanged znode keeps the same [`Arc`] across snapshots.
 pub(super) enum CacheEntry<T> {
@@ -96,12 +99,12 @@ impl<T> CacheSnapshot<T> {
 
     /// Returns the number of readable znodes.
     pub fn len(&self) -> usize {
-        self.iter().count()
+        self.readable
     }
 
     /// Returns `true` if there are no readable znodes.
     pub fn is_empty(&self) -> bool {
-        self.iter().next().is_none()
+        self.readable == 0
     }
 
     /// Iterates over the znodes that exist but are unreadable, with the error for each.
@@ -113,6 +116,17 @@ impl<T> CacheSnapshot<T> {
             CacheEntry::Readable(_) => None,
             CacheEntry::Unreadable(unreadable) => Some((&**path, &unreadable.error)),
         })
+    }
+
+    pub(super) fn insert(&mut self, path: Arc<str>, entry: CacheEntry<T>) {
+        self.readable -= usize::from(self.get(&path).is_some());
+        self.readable += usize::from(entry.readable().is_some());
+        self.entries.insert_mut(path, entry);
+    }
+
+    pub(super) fn remove(&mut self, path: &str) {
+        self.readable -= usize::from(self.get(path).is_some());
+        self.entries.remove_mut(path);
     }
 }
 
@@ -171,20 +185,20 @@ pub(super) fn descendants<'a, T>(
     let prefix = path::join(parent, "");
     let first: Arc<str> = prefix.as_str().into();
     entries
-        .range(first..)
+        .range::<Arc<str>, _>(first..)
         .take_while(move |(path, _)| path.starts_with(&prefix))
         .filter(move |(path, _)| &***path != parent)
 }
 
 impl<T> Default for CacheSnapshot<T> {
     fn default() -> Self {
-        CacheSnapshot { entries: Arc::default() }
+        CacheSnapshot { entries: CacheEntries::new_sync(), readable: 0 }
     }
 }
 
 impl<T> Clone for CacheSnapshot<T> {
     fn clone(&self) -> Self {
-        CacheSnapshot { entries: Arc::clone(&self.entries) }
+        CacheSnapshot { entries: self.entries.clone(), readable: self.readable }
     }
 }
 

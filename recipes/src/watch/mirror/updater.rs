@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tracing::{debug, debug_span};
 
 use super::scope::MirrorScope;
-use super::snapshot::{CacheEntries, CacheEntry, CacheSnapshot, descendants};
+use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
 use super::{DecodeFn, MirrorState};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
@@ -177,10 +177,14 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         if pending.resync || pending.ended {
             return Ok(pending);
         }
-        let entries: CacheEntries<T> = found.into_iter().filter_map(|(path, entry)| Some((path, entry?))).collect();
-        span.record("znodes", entries.len());
+        let mut snapshot = CacheSnapshot::default();
+        for (path, entry) in found.into_iter().filter_map(|(path, entry)| Some((path, entry?))) {
+            snapshot.insert(path, entry);
+        }
+        span.record("znodes", snapshot.entries.size());
         self.view.send_modify(|view| {
-            view.snapshot = CacheSnapshot { entries: Arc::new(entries) };
+            view.snapshot = snapshot;
+            view.changes.reset();
             view.syncs += 1;
             view.is_current = client.state().is_connected();
         });
@@ -191,9 +195,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         let known = self.known();
         let paths = paths.into_iter().map(Arc::from).collect();
         let found = self.read(client, paths, &known, &known).await?;
-        // Drop this reference first, or `Arc::make_mut` would copy the whole map.
-        drop(known);
-        self.view.send_if_modified(|view| apply(&mut view.snapshot, found));
+        self.view.send_if_modified(|view| apply(view, found));
         Ok(())
     }
 
@@ -286,20 +288,21 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
     }
 }
 
-/// Applies read results to `snapshot`. Returns `true` if the snapshot changed.
-fn apply<T>(snapshot: &mut CacheSnapshot<T>, found: ReadResults<T>) -> bool {
+/// Applies read results to the snapshot, and logs the changes. Returns `true` if there were any.
+fn apply<T>(MirrorState { snapshot, changes, .. }: &mut MirrorState<T>, found: ReadResults<T>) -> bool {
     let mut changed = false;
     for (path, entry) in found {
         let existing = snapshot.entries.get(&path);
         match entry {
             Some(entry) if existing.is_none_or(|known| !known.is_same(&entry)) => {
-                Arc::make_mut(&mut snapshot.entries).insert(path, entry);
+                snapshot.insert(Arc::clone(&path), entry);
+                changes.record(path, snapshot.entries.size());
             }
             None if existing.is_some() => {
                 let gone: Vec<_> = descendants(&snapshot.entries, &path).map(|(path, _)| Arc::clone(path)).collect();
-                let entries = Arc::make_mut(&mut snapshot.entries);
-                for path in gone.iter().chain([&path]) {
-                    entries.remove(path);
+                for path in gone.into_iter().chain([path]) {
+                    snapshot.remove(&path);
+                    changes.record(path, snapshot.entries.size());
                 }
             }
             _ => continue,

@@ -5,24 +5,24 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use menagerie_core::client::{Client, Error, EventKind, OneshotWatch, PersistentWatch, WatchedEvent};
-use menagerie_core::wire::{AddWatchMode, ErrorCode, path};
+use menagerie_core::wire::{AddWatchMode, ErrorCode, Stat, path};
 
 use crate::common::retry::{await_or_retry, until_answered};
 
 /// A watch on a directory that reports each created or deleted child.
 #[derive(Debug)]
-pub(super) struct ChildTracker {
+pub(crate) struct ChildTracker {
     directory: String,
     watch: ChildTrackerWatch,
     /// Whether the children must be listed again.
     is_stale: bool,
-    /// Whether the server lacks persistent watches (before ZooKeeper 3.6).
+    /// Whether the server lacks persistent watches (before ZooKeeper 3.6), or the caller cannot use them.
     is_oneshot_only: bool,
 }
 
 /// The creation or deletion of one child.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ChildChange {
+pub(crate) enum ChildChange {
     Created(String),
     Deleted(String),
 }
@@ -37,19 +37,30 @@ enum ChildTrackerWatch {
 }
 
 impl ChildTracker {
-    pub(super) fn new(directory: String) -> Self {
+    pub(crate) fn new(directory: String) -> Self {
         ChildTracker { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
     }
 
+    /// Creates a tracker that lists the children after every change. Before ZooKeeper 3.9, a persistent watch replaces
+    /// the client's other watches on the same znode.
+    pub(crate) fn with_oneshot_watches(directory: String) -> Self {
+        ChildTracker { is_oneshot_only: true, ..ChildTracker::new(directory) }
+    }
+
+    /// Makes the tracker stale, so that its owner lists the children again.
+    pub(crate) fn invalidate(&mut self) {
+        self.is_stale = true;
+    }
+
     /// Returns `true` if the children must be listed again before changes can be tracked.
-    pub(super) fn is_stale(&self) -> bool {
+    pub(crate) fn is_stale(&self) -> bool {
         self.is_stale
     }
 
     /// Polls for the next change since the last listing or poll.
     ///
     /// Returns `Ready(None)` if the change is unknown and the children must be listed again.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
         let change = loop {
             let event = match &mut self.watch {
                 ChildTrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
@@ -78,13 +89,24 @@ impl ChildTracker {
         Poll::Ready(change)
     }
 
-    /// Waits for a change. The first call only sets the watch and returns.
+    /// Waits for a change, for a caller that does not need the names. The first call only sets the watch and returns.
     ///
     /// # Errors
     /// Fails if the watch cannot be set. A missing directory is not an error, because the caller's own read detects it.
-    pub(super) async fn changed(&mut self, client: &Client) -> Result<(), Error> {
+    pub(crate) async fn changed(&mut self, client: &Client) -> Result<(), Error> {
         if !self.is_stale {
             poll_fn(|context| self.poll(context)).await;
+        }
+        if matches!(self.watch, ChildTrackerWatch::Missing) && !self.is_oneshot_only {
+            match until_answered(|| client.watch(&self.directory, AddWatchMode::PersistentRecursive)).await {
+                Ok(watch) => self.watch = ChildTrackerWatch::Persistent(watch),
+                Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
+                Err(error) => return Err(error),
+            }
+        }
+        if matches!(self.watch, ChildTrackerWatch::Persistent(_)) {
+            self.is_stale = false;
+            return Ok(());
         }
         match self.list(client).await {
             Err(error) if !error.is_no_node() => Err(error),
@@ -98,7 +120,12 @@ impl ChildTracker {
     ///
     /// # Errors
     /// Returns `NONODE` if the directory does not exist. The watch then fires when it is created.
-    pub(super) async fn list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+    pub(crate) async fn list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+        Ok(self.list_with_stat(client).await?.0)
+    }
+
+    /// Like [`ChildTracker::list`], but also returns the directory's `Stat`.
+    pub(crate) async fn list_with_stat(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         self.is_stale = true;
         let names = self.read_list(client).await;
         let is_conclusive = names.as_ref().map_or_else(Error::is_no_node, |_| true);
@@ -106,12 +133,12 @@ impl ChildTracker {
         names
     }
 
-    async fn read_list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+    async fn read_list(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         let read = || client.get_children_with_stat(&self.directory);
         if let ChildTrackerWatch::Persistent(watch) = &mut self.watch {
             // Discard the queued events. The new listing includes their effects.
             while let Poll::Ready(Some(_)) = pin!(watch.next()).poll(&mut Context::from_waker(Waker::noop())) {}
-            return Ok(until_answered(read).await?.0);
+            return until_answered(read).await;
         }
         if !self.is_oneshot_only {
             let watch = || client.watch(&self.directory, AddWatchMode::PersistentRecursive);
@@ -121,7 +148,7 @@ impl ChildTracker {
                 Ok(watch) => {
                     let names = await_or_retry(reading, read).await;
                     self.watch = ChildTrackerWatch::Persistent(watch);
-                    return Ok(names?.0);
+                    return names;
                 }
                 Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
                 Err(error) => return Err(error),
@@ -130,12 +157,12 @@ impl ChildTracker {
         self.list_with_oneshot_watch(client).await
     }
 
-    async fn list_with_oneshot_watch(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+    async fn list_with_oneshot_watch(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         loop {
             let no_node = match until_answered(|| client.get_children_and_watch(&self.directory)).await {
-                Ok((names, _, watch)) => {
+                Ok((names, stat, watch)) => {
                     self.watch = ChildTrackerWatch::Oneshot(watch);
-                    return Ok(names);
+                    return Ok((names, stat));
                 }
                 Err(error) if !error.is_no_node() => return Err(error),
                 Err(error) => error,

@@ -1,0 +1,132 @@
+//! Applies all concurrent updates of a register on one session with a single compare-and-set.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use menagerie_core::wire::{ErrorCode, Stat};
+
+use super::parents::ParentPolicy;
+use super::register::CasRegister;
+use crate::common::error::Error;
+use crate::session::binding::across_sessions;
+use crate::session::combiner::{self, CallerId, Callers};
+
+/// A register whose concurrent updates are combined.
+#[derive(Clone)]
+pub(crate) struct CombinedRegister {
+    pub(crate) client: Client,
+    pub(crate) path: String,
+    pub(crate) without_receipts: bool,
+    pub(crate) parents: ParentPolicy,
+}
+
+#[derive(Clone)]
+struct RegisterUpdate {
+    initial: Bytes,
+    apply: UpdateFn,
+}
+
+type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
+
+/// The result of applying a batch of updates to one value, in order.
+struct BatchPlan {
+    /// Each caller with the value that its update was applied to.
+    inputs: Vec<(CallerId, Bytes)>,
+    /// The final value and the caller that produced it, or `None` if every update declined to write.
+    write: Option<(CallerId, Bytes)>,
+}
+
+impl CombinedRegister {
+    /// Atomically replaces the value with the result of `apply`, and returns the value before. If `apply` returns
+    /// `None`, the value stays as it is. A missing znode has the value `initial`.
+    ///
+    /// `apply` may be called several times. If the future is dropped, the update may or may not be applied.
+    ///
+    /// # Errors
+    /// [`Error::Indeterminate`] with `description` if the update may or may not have been applied.
+    pub(crate) async fn update(
+        &self,
+        description: String,
+        initial: Bytes,
+        apply: impl Fn(&Bytes) -> Option<Bytes> + Send + Sync + 'static,
+    ) -> Result<Bytes, Error> {
+        let update = &RegisterUpdate { initial, apply: Arc::new(apply) };
+        let update_in = |session: Client| async move {
+            let options = format!("{} {:?}", self.without_receipts, self.parents);
+            let start = |callers| CombinedRegister { client: session.clone(), ..self.clone() }.serve(callers);
+            combiner::call(&session, &self.path, options, update.clone(), start).await
+        };
+        match across_sessions(&self.client, update_in).await {
+            Err(Error::Indeterminate { source, .. }) => Err(Error::Indeterminate { detail: description, source }),
+            before => before,
+        }
+    }
+
+    async fn serve(self, callers: Callers<RegisterUpdate, Bytes>) -> Infallible {
+        loop {
+            let (oldest, _) = callers.oldest().await;
+            // A receipt covers one applied write, so each batch needs its own register.
+            let mut register = CasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
+            let mut batch = vec![oldest];
+            if let Err(error) = commit_batch(&mut register, &callers, &mut batch).await {
+                for id in batch {
+                    callers.reply(id, Err(error.clone()));
+                }
+            }
+        }
+    }
+}
+
+/// Applies the updates of all waiting callers, and replies to them. Keeps the callers that an error would concern in
+/// `batch`.
+async fn commit_batch(
+    register: &mut CasRegister<'_>,
+    callers: &Callers<RegisterUpdate, Bytes>,
+    batch: &mut Vec<CallerId>,
+) -> Result<(), Error> {
+    let mut current = register.read().await?;
+    loop {
+        // Each attempt includes new callers and leaves out cancelled ones.
+        let updates = callers.waiting();
+        let Some((_, first)) = updates.first() else { return Ok(()) };
+        let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
+        let BatchPlan { inputs, write } = plan(value.clone(), &updates);
+        *batch = updates.iter().map(|(id, _)| *id).collect();
+        let is_done = match (write, &current) {
+            (Some((writer, data)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
+                // The value is too large, which concerns only the caller that produced it.
+                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                    *batch = vec![writer];
+                    return Err(error.into());
+                }
+                applied => applied?,
+            },
+            (Some(_), None) => register.create_if_missing(&first.initial).await.map(|()| false)?,
+            (None, _) => {
+                // A lagging server may have returned a stale value. Sync and reread before reporting that value.
+                let last_write = |(_, stat): &(Bytes, Stat)| stat.mzxid;
+                register.read_latest().await?.as_ref().map(last_write) == current.as_ref().map(last_write)
+            }
+        };
+        if is_done {
+            for (id, input) in inputs {
+                callers.reply(id, Ok(input));
+            }
+            return Ok(());
+        }
+        current = register.read().await?;
+    }
+}
+
+fn plan(mut value: Bytes, updates: &[(CallerId, RegisterUpdate)]) -> BatchPlan {
+    let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
+    for (id, update) in updates {
+        inputs.push((*id, value.clone()));
+        if let Some(next) = (update.apply)(&value) {
+            (value, writer) = (next, Some(*id));
+        }
+    }
+    BatchPlan { inputs, write: writer.map(|writer| (writer, value)) }
+}

@@ -1,0 +1,209 @@
+//! Hands the concurrent calls on one session and path to a single background worker, so that they do not race each
+//! other on the server.
+//!
+//! The worker starts with the first caller and is cancelled when the last one leaves. It does not run in a caller's
+//! future, so a caller that is dropped or no longer polled does not affect the others. A dropped caller leaves the
+//! queue at once, so the queue is never longer than the number of pending calls.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use menagerie_core::client::Client;
+use tokio::sync::{Notify, oneshot};
+
+use crate::common::error::{Error, LossReason};
+
+/// Identifies a caller. Later callers have higher ids.
+pub(crate) type CallerId = u64;
+
+/// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
+/// replies.
+pub(crate) struct Callers<Q, R>(Arc<CallerQueue<Q, R>>);
+
+struct CallerQueue<Q, R> {
+    state: Mutex<CallerQueueState<Q, R>>,
+    /// Notified when a caller arrives or leaves.
+    changed: Notify,
+}
+
+struct CallerQueueState<Q, R> {
+    waiting: BTreeMap<CallerId, (Q, oneshot::Sender<Result<R, Error>>)>,
+    next_id: CallerId,
+    /// Whether the worker was dropped, for example with its runtime.
+    is_stopped: bool,
+}
+
+/// The chroot, the path, and the options that callers must agree on to share a worker.
+type WorkerKey = (String, String, String);
+
+/// A session's running workers, stored as a client extension.
+struct WorkerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningWorker<Q, R>>>);
+
+struct RunningWorker<Q, R> {
+    queue: Arc<CallerQueue<Q, R>>,
+    /// The number of calls that have not returned, including answered ones.
+    calls: usize,
+    /// Dropping this sender cancels the worker.
+    _stop: oneshot::Sender<Infallible>,
+}
+
+/// Removes a call from its queue on drop.
+struct PendingCall<Q, R> {
+    registry: Arc<WorkerRegistry<Q, R>>,
+    key: WorkerKey,
+    queue: Arc<CallerQueue<Q, R>>,
+    id: CallerId,
+}
+
+/// Queues `request` for the worker of `path` and `options`, and waits for its reply. `start` creates the worker if none
+/// is running. `client` must be bound to a session.
+///
+/// # Errors
+/// The worker's error, or [`Error::Indeterminate`] if the client's tasks stopped during the call.
+pub(crate) async fn call<Q, R, W>(
+    client: &Client,
+    path: &str,
+    options: String,
+    request: Q,
+    start: impl FnOnce(Callers<Q, R>) -> W,
+) -> Result<R, Error>
+where
+    Q: Send + 'static,
+    R: Send + 'static,
+    W: Future<Output = Infallible> + Send + 'static,
+{
+    if client.has_ended() {
+        // This request fails with the error that ended the session.
+        client.exists(path).await?;
+    }
+    let registry = client.extension(|| WorkerRegistry::<Q, R>(Mutex::default()));
+    let key = (client.complete_path("/"), path.to_owned(), options);
+    let mut stopped = None;
+    let queue = {
+        let mut workers = lock(&registry.0);
+        let worker = workers.entry(key.clone()).or_insert_with(|| {
+            let (stop, stop_rx) = oneshot::channel();
+            stopped = Some(stop_rx);
+            RunningWorker { queue: Arc::new(CallerQueue::new()), calls: 0, _stop: stop }
+        });
+        worker.calls += 1;
+        Arc::clone(&worker.queue)
+    };
+    let (id, reply) = queue.push(request);
+    let _call = PendingCall { registry, key, queue: Arc::clone(&queue), id };
+    if let Some(stopped) = stopped {
+        let worker = start(Callers(queue));
+        client.spawn(async move {
+            tokio::select! {
+                biased;
+                _stopped = stopped => {}
+                _never = worker => {}
+            }
+        });
+    }
+    match reply.await {
+        Ok(reply) => reply,
+        Err(_) => Err(match client.exists(path).await {
+            Err(source) => Error::Indeterminate { detail: format!("updating {path}"), source },
+            Ok(_) => Error::lost(path, LossReason::SessionClosed),
+        }),
+    }
+}
+
+impl<Q, R> Callers<Q, R> {
+    /// Waits until a caller is waiting, and returns the oldest one's id and request.
+    pub(crate) async fn oldest(&self) -> (CallerId, Q)
+    where
+        Q: Clone,
+    {
+        self.wait_for(|state| state.waiting.first_key_value().map(|(id, (request, _))| (*id, request.clone()))).await
+    }
+
+    /// Returns the ids and requests of all waiting callers, oldest first.
+    pub(crate) fn waiting(&self) -> Vec<(CallerId, Q)>
+    where
+        Q: Clone,
+    {
+        lock(&self.0.state).waiting.iter().map(|(id, (request, _))| (*id, request.clone())).collect()
+    }
+
+    /// Returns the ids of the `count` oldest callers.
+    pub(crate) fn oldest_ids(&self, count: usize) -> Vec<CallerId> {
+        lock(&self.0.state).waiting.keys().take(count).copied().collect()
+    }
+
+    /// Returns the id that the next caller will get.
+    pub(crate) fn next_id(&self) -> CallerId {
+        lock(&self.0.state).next_id
+    }
+
+    /// Waits until the caller `id` has left.
+    pub(crate) async fn left(&self, id: CallerId) {
+        self.wait_for(|state| (!state.waiting.contains_key(&id)).then_some(())).await;
+    }
+
+    /// Completes the call `id`, unless its caller has left.
+    pub(crate) fn reply(&self, id: CallerId, reply: Result<R, Error>) {
+        let caller = lock(&self.0.state).waiting.remove(&id);
+        if let Some((_, sender)) = caller {
+            drop(sender.send(reply));
+        }
+    }
+
+    async fn wait_for<T>(&self, find: impl Fn(&CallerQueueState<Q, R>) -> Option<T>) -> T {
+        loop {
+            let found = find(&lock(&self.0.state));
+            match found {
+                Some(found) => return found,
+                None => self.0.changed.notified().await,
+            }
+        }
+    }
+}
+
+impl<Q, R> Drop for Callers<Q, R> {
+    fn drop(&mut self) {
+        let mut state = lock(&self.0.state);
+        state.is_stopped = true;
+        state.waiting.clear();
+    }
+}
+
+impl<Q, R> CallerQueue<Q, R> {
+    fn new() -> Self {
+        let state = CallerQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
+        CallerQueue { state: Mutex::new(state), changed: Notify::new() }
+    }
+
+    fn push(&self, request: Q) -> (CallerId, oneshot::Receiver<Result<R, Error>>) {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = lock(&self.state);
+        let id = state.next_id;
+        state.next_id += 1;
+        if !state.is_stopped {
+            state.waiting.insert(id, (request, sender));
+        }
+        self.changed.notify_one();
+        (id, receiver)
+    }
+}
+
+impl<Q, R> Drop for PendingCall<Q, R> {
+    fn drop(&mut self) {
+        let _request = lock(&self.queue.state).waiting.remove(&self.id);
+        self.queue.changed.notify_one();
+        let mut workers = lock(&self.registry.0);
+        if let Some(worker) = workers.get_mut(&self.key) {
+            worker.calls -= 1;
+            if worker.calls == 0 {
+                workers.remove(&self.key);
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Poisoning is ignored: the state is consistent after every statement.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

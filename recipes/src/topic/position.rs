@@ -1,0 +1,69 @@
+//! A subscriber's position in a topic, and the detection of gaps. This module does no I/O.
+
+use std::collections::BTreeMap;
+
+use menagerie_core::wire::{Stat, Zxid};
+
+use super::{ResumeToken, StartPosition};
+use crate::common::number::{self, SequenceNumber, is_from_counter, synthetic_number};
+
+/// The messages that a subscriber has skipped and not yet reported.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Gap {
+    /// The number of messages that are known to have been skipped.
+    pub(super) counted: u32,
+    /// Whether an unknown number of further messages may have been skipped.
+    pub(super) is_open_ended: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TopicPosition {
+    /// The czxid of the messages directory.
+    epoch: i64,
+    /// The lowest sequence number that may be delivered next.
+    pub(super) next: SequenceNumber,
+    /// The highest synthetic number that directly follows this position. After the server's counter has overflowed,
+    /// each message's number is derived from the zxid of the message before it.
+    successor: SequenceNumber,
+    pub(super) gap: Gap,
+}
+
+impl TopicPosition {
+    /// Returns the position for `from` in a directory with the given `Stat` and messages.
+    pub(super) fn start(from: StartPosition, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> Self {
+        let after = |sequence: SequenceNumber| listed.range(sequence..).next().map(|(sequence, _)| *sequence);
+        let newest = listed.last_key_value().map_or(0, |(sequence, _)| sequence + 1);
+        let end = newest.max(number::children_created(directory));
+        let (epoch, next) = match from {
+            StartPosition::Now => (directory.czxid.0, end),
+            StartPosition::Beginning => (directory.czxid.0, after(0).unwrap_or(end)),
+            StartPosition::Token(token) => (token.epoch, token.sequence + 1),
+        };
+        let successor = match from {
+            // The message may have had successors that are gone too, unless it is the last one from the counter.
+            StartPosition::Token(token) if !listed.contains_key(&token.sequence) => synthetic_number(Zxid(epoch), 0),
+            _ => after(next).unwrap_or_else(|| synthetic_number(directory.mzxid, 0)),
+        };
+        // The first synthetic number of a directory is derived from the directory's own zxid.
+        let successor = successor.max(synthetic_number(Zxid(epoch), 0));
+        let mut position = TopicPosition { epoch, next, successor, gap: Gap::default() };
+        position.enter(directory);
+        position
+    }
+
+    /// Moves to the start of `directory` if it was recreated, because its sequence numbers then restart.
+    pub(super) fn enter(&mut self, directory: &Stat) {
+        if self.epoch != directory.czxid.0 {
+            (self.epoch, self.next, self.successor) = (directory.czxid.0, 0, synthetic_number(directory.czxid, 0));
+            self.gap.is_open_ended = true;
+        }
+    }
+
+    /// Moves past the message with the given number and czxid, and returns its token.
+    pub(super) fn advance(&mut self, sequence: SequenceNumber, czxid: Zxid) -> ResumeToken {
+        self.gap.counted = self.gap.counted.saturating_add(number::count_between(self.next, sequence));
+        self.gap.is_open_ended |= !is_from_counter(sequence) && sequence > self.successor;
+        (self.next, self.successor) = (sequence + 1, synthetic_number(czxid, 0));
+        ResumeToken { epoch: self.epoch, sequence }
+    }
+}

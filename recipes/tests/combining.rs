@@ -1,0 +1,165 @@
+//! Tests that concurrent callers on one client do not race each other, even if each has its own handle.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::support::{
+    ProxyFault, TestResult, soon, start_with_client, start_with_proxy, total_requests, wait_for_fault,
+    wait_for_requests,
+};
+use futures_util::future::{join_all, try_join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::{FutureExt, poll};
+use menagerie_core::wire::OpCode;
+use menagerie_recipes::codec::Text;
+use menagerie_recipes::counter::{CounterUpdate, IdAllocator};
+use menagerie_recipes::{Counter, Error, Latch, Queue, RateLimit, SharedValue, TxnRunner};
+
+const CALLERS: usize = 60;
+
+/// Regression test: 400 concurrent additions in one process cost 150 requests each.
+#[tokio::test]
+async fn concurrent_additions_share_their_requests() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = || Counter::at(service.path("count")).on(&client);
+    let updates = try_join_all((0..CALLERS).map(async |_| counter().add(2).await)).await?;
+    assert!(total_requests(&proxy) < CALLERS, "{} requests", total_requests(&proxy));
+    assert!(updates.iter().all(|update| update.post == update.pre + 2));
+    assert_eq!(updates.iter().map(|update| update.pre).collect::<BTreeSet<_>>().len(), CALLERS);
+    assert_eq!(counter().get().await?, 2 * CALLERS as i64);
+    Ok(())
+}
+
+/// Regression test: allocators on one client raced for their counter.
+#[tokio::test]
+async fn concurrent_id_allocators_share_their_requests() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let next = async |_| IdAllocator::of(Counter::at(service.path("ids")).on(&client), 10).next().await;
+    let ids = try_join_all((0..CALLERS).map(next)).await?;
+    assert!(total_requests(&proxy) < CALLERS, "{} requests", total_requests(&proxy));
+    assert_eq!(BTreeSet::from_iter(ids).len(), CALLERS);
+    Ok(())
+}
+
+/// Regression test: decrements on one client raced each other.
+#[tokio::test]
+async fn concurrent_decrements_share_their_requests() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let count_down = async |_| Latch::at(service.path("latch"), 50).on(&client).count_down().await;
+    let mut remaining = try_join_all((0..CALLERS).map(count_down)).await?;
+    assert!(total_requests(&proxy) < CALLERS, "{} requests", total_requests(&proxy));
+    remaining.sort_unstable();
+    assert_eq!(remaining, [vec![0; CALLERS - 50], (0..50).collect()].concat());
+    Ok(())
+}
+
+/// Regression test: unconditional writes on one client raced each other.
+#[tokio::test]
+async fn concurrent_shared_value_writes_share_their_requests() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let open = |_| SharedValue::open(service.path("value"), 0).on(&client).into_future();
+    let values = try_join_all((0..CALLERS).map(open)).await?;
+    let before = total_requests(&proxy);
+    try_join_all(values.iter().zip(1..).map(async |(value, number)| value.set(&number).await)).await?;
+    assert!(total_requests(&proxy) - before < CALLERS, "{} requests", total_requests(&proxy) - before);
+    assert_ne!(values[0].get().await?.value, 0);
+    Ok(())
+}
+
+/// Regression test: permit requests on one client raced each other.
+#[tokio::test]
+async fn concurrent_permit_requests_share_their_requests() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let limit = || RateLimit::at(service.path("limit"), 40, Duration::from_hours(24)).on(&client);
+    let granted = try_join_all((0..CALLERS).map(async |_| limit().try_acquire().await)).await?;
+    assert!(total_requests(&proxy) < CALLERS, "{} requests", total_requests(&proxy));
+    assert_eq!(granted.iter().filter(|is_granted| **is_granted).count(), 40);
+    Ok(())
+}
+
+/// Regression test: puts into a bounded queue raced for the version of its directory.
+#[tokio::test]
+async fn concurrent_bounded_puts_do_not_race() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = || Queue::<usize>::at(service.path("queue")).on(&client).bounded(CALLERS, false);
+    try_join_all((0..CALLERS).map(|number| queue().put(&number).into_future())).await?;
+    assert!(total_requests(&proxy) < 4 * CALLERS, "{} requests", total_requests(&proxy));
+    assert_eq!(queue().len().await?, CALLERS);
+    Ok(())
+}
+
+/// Regression test: every waiting take with its own handle tried to claim every new item.
+#[tokio::test]
+async fn waiting_takes_do_not_race_for_an_item() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = || Queue::<usize>::at(service.path("queue")).on(&client);
+    let producer = Queue::<usize>::at(service.path("queue")).on(&service.client().await?);
+    producer.put(&0).await?;
+    producer.take().await?.ack().await?;
+    let mut takes: FuturesUnordered<_> = (0..CALLERS).map(async |_| queue().take().await).collect();
+    for number in 0..10 {
+        producer.put(&number).await?;
+        soon("an item is delivered", takes.next()).await?.ok_or("no take is left")??.ack().await?;
+    }
+    assert!(proxy.request_count(OpCode::Multi) <= 20, "{} multis", proxy.request_count(OpCode::Multi));
+    Ok(())
+}
+
+/// Regression test: transactions on one client kept conflicting with each other after their first attempt.
+#[tokio::test]
+async fn conflicting_transactions_retry_one_at_a_time() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = &service.path("sum");
+    service.create_znode(path).await?;
+    client.set_data(path, "0", -1).await?;
+    let runner = TxnRunner::new().on(&client).witnesses(service.path("witnesses")).attempts(4);
+    let increment = |_| {
+        runner.run(move |txn| async move {
+            let sum: usize = txn.get(path).await?.unwrap_or(0);
+            txn.set(path, &(sum + 1))
+        })
+    };
+    try_join_all((0..CALLERS).map(increment)).await?;
+    assert_eq!(client.get_data(path).await?.0, CALLERS.to_string());
+    Ok(())
+}
+
+#[tokio::test]
+async fn combined_updates_have_separate_results_and_apply_once() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("count")).on(&client);
+    counter.set(10).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    let (first, overflow, mismatch, last) =
+        tokio::join!(counter.add(1), counter.add(i64::MAX), counter.compare_and_set(0, 5), counter.add(1));
+    assert!(matches!(overflow, Err(Error::Invalid(_))), "{overflow:?}");
+    assert_eq!((first?.post + last?.post, mismatch?), (23, None));
+    assert_eq!(counter.get().await?, 12);
+    Ok(())
+}
+
+#[tokio::test]
+async fn cancelled_update_does_not_affect_the_others() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("count")).on(&client);
+    counter.set(0).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+    let [mut cancelled, mut kept] = [100, 1].map(|amount| counter.add(amount).boxed());
+    assert!(poll!(&mut cancelled).is_pending() && poll!(&mut kept).is_pending());
+    wait_for_fault(&proxy).await?;
+    drop(cancelled);
+    proxy.heal();
+    assert_eq!(soon("the addition returns", kept).await??, CounterUpdate { pre: 0, post: 1 });
+    wait_for_requests(&proxy, OpCode::Delete, 2).await
+}
+
+#[tokio::test]
+async fn oversized_value_fails_only_its_own_write() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let value = SharedValue::open_as(Text, service.path("value"), String::new()).on(&client).await?;
+    let texts = ["small".to_owned(), "x".repeat(2 << 20)];
+    let results = join_all(texts.iter().map(|text| value.set(text))).await;
+    assert!(results[0].is_ok() && results[1].is_err(), "{results:?}");
+    assert_eq!(value.get().await?.value, "small");
+    Ok(())
+}

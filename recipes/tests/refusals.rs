@@ -1,0 +1,151 @@
+//! Tests that recipes back off when an ACL or a read-only server keeps refusing them.
+
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::support::{
+    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, soon, start_with_proxy, total_requests,
+    wait_for_requests,
+};
+use futures_util::StreamExt;
+use menagerie_core::client::{Client, CreateOptions};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_recipes::topic::StartPosition;
+use menagerie_recipes::{Counter, Election, Lock, Queue, Topic};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+/// How long each test counts requests. A slow machine sends fewer, so it cannot make a test fail.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// Returns an ACL that allows everything except reading. Servers also hide the watch events of such a znode.
+fn unreadable() -> TestResult<Vec<Acl>> {
+    Ok(vec![Acl::new(Perms::parse("cwda").ok_or("no permissions")?, "world", "anyone")])
+}
+
+/// Regression test: a consumer got no event for another consumer's unreadable lock, and retried the claim in a loop.
+#[tokio::test]
+async fn idle_consumer_does_not_spin_on_an_unreadable_lock() -> TestResult {
+    for uses_stream in [false, true] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let (other, path) = (service.client().await?, service.path("queue"));
+        let (queue, producer) = (Queue::<u32>::at(&path).on(&client), Queue::<u32>::at(&path).on(&other));
+        queue.put_all(&[1, 2, 3]).await?;
+        // The first take creates the locks directory, and the second one lists it.
+        for _ in 0..2 {
+            queue.take().await?.ack().await?;
+        }
+        let lock = format!("{path}-locks/queue-0000000002");
+        other.create(&lock, "", CreateOptions::new(CreateMode::Ephemeral).acl(unreadable()?)).await?;
+        let mut take = Box::pin(async {
+            if uses_stream { queue.clone().into_stream().next().await } else { Some(queue.take().await) }
+        });
+        let before = total_requests(&proxy);
+        assert!(timeout(WINDOW, &mut take).await.is_err(), "the item is locked");
+        assert!(total_requests(&proxy) - before <= 10, "{} requests", total_requests(&proxy) - before);
+        other.delete(&lock, -1).await?;
+        soon("the released item is delivered", take).await?.ok_or("the stream ended")??.ack().await?;
+        other.sync("/").await?;
+        assert!(producer.is_empty().await?);
+    }
+    Ok(())
+}
+
+/// Regression test: a consumer got no event for the deletion of an unreadable lock, and left the item for a minute.
+#[tokio::test]
+async fn consumer_notices_the_release_of_an_unreadable_lock() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("queue");
+    let queue = Queue::<u32>::at(&path).on(&client);
+    queue.put(&1).await?;
+    service.create_znode(&format!("{path}-locks")).await?;
+    let lock = format!("{path}-locks/queue-0000000000");
+    client.create(&lock, "", CreateOptions::new(CreateMode::Ephemeral).acl(unreadable()?)).await?;
+    let release = async {
+        wait_for_requests(&proxy, OpCode::GetChildren2, 2).await?;
+        TestResult::Ok(client.delete(&lock, -1).await?)
+    };
+    let (taken, released) = tokio::join!(soon("the released item is delivered", queue.take()), release);
+    released?;
+    assert_eq!(*taken??.payload(), 1);
+    Ok(())
+}
+
+/// Regression test: a contender that could not read its own znode lost it at once, and started over in a tight loop.
+#[tokio::test]
+async fn contender_with_an_unreadable_znode_backs_off() -> TestResult {
+    let service = TestService::start().await?;
+    let paths = ["a", "b"].map(|name| service.path(name));
+    for path in &paths {
+        service.create_znode(path).await?;
+    }
+    let mut campaigns = Vec::new();
+    for is_election in [true, false] {
+        let proxy = FaultProxy::start(service.hosts()).await?;
+        let builder = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+        let client = builder.acl(unreadable()?).connect().await?;
+        if is_election {
+            let work = |_| std::future::pending::<ControlFlow<()>>();
+            drop(timeout(WINDOW, Election::run(&paths[0], "host-1", work).on(&client)).await);
+        } else {
+            drop(timeout(WINDOW, Lock::acquire_all(paths.clone()).on(&client)).await);
+        }
+        campaigns.push(proxy.request_count(OpCode::Create2));
+        client.close().await?;
+    }
+    assert!(campaigns.iter().all(|creates| *creates <= 16), "{campaigns:?}");
+    Ok(())
+}
+
+/// Serves one session as an empty read-only server, and counts its requests.
+async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestResult {
+    let (mut stream, _) = listener.accept().await?;
+    stream.set_nodelay(true)?;
+    loop {
+        let mut frame = vec![0; stream.read_u32().await? as usize];
+        stream.read_exact(&mut frame).await?;
+        let reply = if requests.fetch_add(1, Ordering::Relaxed) == 0 {
+            // The protocol version, the timeout, the session id, the password and the read-only flag.
+            [&[0; 4][..], &60_000_i32.to_be_bytes(), &1_i64.to_be_bytes(), &[0, 0, 0, 16], &[0; 16], &[1]].concat()
+        } else {
+            let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
+            let is_read = [OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
+            let has_no_error = [OpCode::Sync, OpCode::AddWatch].iter().any(is);
+            let error = if is_read { ErrorCode::NoNode } else { ErrorCode::NotReadOnly };
+            let code = if has_no_error { 0 } else { error.code() };
+            // The xid, the zxid, the error code and an empty string as the body.
+            [&frame[..4], &[0; 8], &code.to_be_bytes(), &[0; 4]].concat()
+        };
+        stream.write_all(&[&(reply.len() as u32).to_be_bytes()[..], &reply].concat()).await?;
+    }
+}
+
+/// Regression test: recipes repeated a write that a read-only server refused 50 times a second, or without any pause.
+#[tokio::test]
+async fn recipes_back_off_on_a_read_only_server() -> TestResult {
+    let count_requests = async |recipe| {
+        let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
+        let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
+        let work = async {
+            let client = builder.connect().await?;
+            let is_waiting = match recipe {
+                "topic" => {
+                    timeout(WINDOW, Topic::<u32>::at("/a").on(&client).subscribe(StartPosition::Now)).await.is_err()
+                }
+                "counter" => timeout(WINDOW, Counter::at("/a").on(&client).add(1)).await.is_err(),
+                _ => timeout(WINDOW, Lock::acquire("/a").on(&client)).await.is_err(),
+            };
+            assert!(is_waiting, "{recipe}");
+            TestResult::Ok((recipe, requests.load(Ordering::Relaxed)))
+        };
+        tokio::select! {
+            ended = serve_read_only(listener, &requests) => Err(format!("the server stopped: {ended:?}").into()),
+            counted = work => counted,
+        }
+    };
+    let counts = futures_util::future::try_join_all(["topic", "counter", "lock"].map(count_requests)).await?;
+    assert!(counts.iter().all(|(_, requests)| *requests <= 15), "{counts:?}");
+    Ok(())
+}

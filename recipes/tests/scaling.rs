@@ -1,0 +1,174 @@
+//! Tests that the cost of one event does not grow with the size of a recipe. They count requests, callbacks and copies.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crate::support::{FaultProxy, TestResult, soon, start_with_client, start_with_proxy, total_requests};
+use futures_util::StreamExt;
+use menagerie_core::client::Client;
+use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_recipes::cache::CacheEvent;
+use menagerie_recipes::discovery::{ServiceInstance, ServiceResolver};
+use menagerie_recipes::topic::{RetentionPolicy, StartPosition};
+use menagerie_recipes::{Cache, Election, Group, Lock, Queue, Topic};
+
+const SIZE: usize = 200;
+const EVENTS: usize = 20;
+
+/// Creates `SIZE` children of `directory`, named by their zero-padded index.
+async fn fill(client: &Client, directory: &str, data: impl Fn(&str) -> String) -> TestResult {
+    let names = (0..SIZE).map(|number| format!("{number:03}"));
+    let create = names.fold(client.multi(), |multi, name| {
+        multi.create(&format!("{directory}/{name}"), data(&name), CreateMode::Persistent)
+    });
+    create.commit().await?;
+    Ok(())
+}
+
+fn listings(proxy: &FaultProxy) -> usize {
+    proxy.request_count(OpCode::GetChildren) + proxy.request_count(OpCode::GetChildren2)
+}
+
+/// Regression test: while an event stream or a snapshot was alive, every change copied the index of the whole cache.
+#[tokio::test]
+async fn cache_change_does_not_copy_other_entries() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = service.path("tree");
+    service.create_znode(&root).await?;
+    fill(&client, &root, |_| "0".to_owned()).await?;
+    let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
+    let mut events = cache.events();
+    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    // A copy of an entry is one more reference to its znode.
+    let references = || cache.snapshot().iter().map(Arc::strong_count).sum::<usize>();
+    let (before, mut held) = (references(), Vec::new());
+    for number in 1..=EVENTS {
+        held.push(cache.snapshot());
+        client.set_data(&format!("{root}/000"), number.to_string(), -1).await?;
+        let event = soon("the change arrives", events.next()).await?;
+        assert!(matches!(&event, Some(Ok(CacheEvent::Updated { new, .. })) if new.value == number), "{event:?}");
+    }
+    assert!(references() < before + SIZE, "{} entries were copied", references() - before);
+    assert_eq!((cache.snapshot().len(), held[0].iter().map(|node| node.value).sum()), (SIZE, 0));
+    Ok(())
+}
+
+/// Regression test: every join or leave listed the group and rebuilt the whole member list.
+#[tokio::test]
+async fn group_change_does_not_list_or_copy_other_members() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("group"));
+    service.create_znode(&path).await?;
+    fill(&client, &path, str::to_owned).await?;
+    let mut members = Group::at(&path).on(&client).members().await?.watch();
+    let (first, before) = (members.borrow().clone(), listings(&proxy));
+    for _ in 0..EVENTS {
+        let member = Group::join(&path, "new").on(&other).await?;
+        soon("the member appears", members.wait_for(|all| all.len() == SIZE + 1)).await??;
+        member.leave().await?;
+        soon("the member disappears", members.wait_for(|all| all.len() == SIZE)).await??;
+    }
+    assert_eq!(listings(&proxy), before);
+    let last = members.borrow().clone();
+    assert!(first.iter().zip(last.iter()).all(|(old, new)| std::ptr::eq(old, new)), "members were copied");
+    Ok(())
+}
+
+/// Regression test: every pick ran the filters on every instance.
+#[tokio::test]
+async fn resolver_examines_only_changed_instances() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (base, path) = (service.path("services"), service.path("services/web"));
+    service.create_znode(&base).await?;
+    service.create_znode(&path).await?;
+    let json = |id: &str| format!(r#"{{"name":"web","id":"{id}","registrationTimeUTC":0}}"#);
+    fill(&client, &path, json).await?;
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&calls);
+    let count = move |_: &ServiceInstance<()>| counter.fetch_add(1, Ordering::Relaxed) < usize::MAX;
+    let web = ServiceResolver::<()>::at(&base, "web").on(&client).filter(count).await?;
+    let mut events = web.events();
+    while !matches!(soon("the resolver loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    for number in 0..EVENTS {
+        client.delete(&format!("{path}/{number:03}"), -1).await?;
+        soon("the change arrives", events.next()).await?;
+        let picked = web.pick().ok_or("no instance")?;
+        assert!(picked.id.parse::<usize>()? > number);
+    }
+    assert!(calls.load(Ordering::Relaxed) <= SIZE + EVENTS, "{calls:?} filter calls");
+    assert_eq!(web.instances().len(), SIZE - EVENTS);
+    Ok(())
+}
+
+/// Regression test: the publisher and every subscriber listed all retained messages for each new one.
+#[tokio::test]
+async fn topic_message_does_not_list_retained_messages() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let topic = Topic::<usize>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(EVENTS));
+    let mut messages = topic.subscribe(StartPosition::Now).await?;
+    let before = listings(&proxy);
+    for number in 0..3 * EVENTS {
+        topic.publish(&number).await?;
+        let message = soon("the message arrives", messages.next()).await?.ok_or("the topic ended")??;
+        assert_eq!((message.payload, message.missed), (number, 0));
+    }
+    assert!(listings(&proxy) - before <= 3, "{} listings", listings(&proxy) - before);
+    assert_eq!(topic.len().await?, EVENTS);
+    topic.clone().retention(RetentionPolicy::Last(7)).publish(&0).await?;
+    assert_eq!(topic.len().await?, 7, "a lower limit applies at once");
+    Ok(())
+}
+
+/// Regression test: every put into a bounded queue listed all items.
+#[tokio::test]
+async fn bounded_put_does_not_list_the_queue() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = Queue::<usize>::at(service.path("queue")).on(&client).bounded(EVENTS, true);
+    for number in 0..=EVENTS {
+        assert_eq!(queue.put(&number).await.is_ok(), number < EVENTS);
+    }
+    assert_eq!(listings(&proxy), 0);
+    Ok(())
+}
+
+/// Regression test: an observer listed all candidates for every new leader.
+#[tokio::test]
+async fn new_leader_does_not_make_observers_list_the_candidates() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("leader");
+    service.create_znode(&path).await?;
+    let name = format!("{path}/_c_01234567-89ab-cdef-0123-456789abcdef-latch-");
+    let mut candidates = Vec::new();
+    for number in 0..=EVENTS {
+        candidates.push(client.create(&name, number.to_string(), CreateMode::EphemeralSequential).await?.path);
+    }
+    let mut leader = Election::at(&path).on(&client).observe().await?.watch();
+    let before = listings(&proxy);
+    for (candidate, next) in candidates.iter().zip(1..=EVENTS) {
+        client.delete(candidate, -1).await?;
+        let has_taken_over = leader.wait_for(|now| now.as_ref().is_some_and(|leader| leader.id == next.to_string()));
+        soon("the next candidate leads", has_taken_over).await??;
+    }
+    assert_eq!(listings(&proxy), before);
+    Ok(())
+}
+
+/// Regression test: a contender stream read every contender again whenever one joined or left.
+#[tokio::test]
+async fn contender_stream_reads_only_changed_contenders() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let lock = Lock::at(service.path("lock")).on(&service.client().await?);
+    let mut tickets = vec![lock.enqueue().await?];
+    client.sync("/").await?;
+    let mut lists = lock.clone().on(&client).watch_contenders().await?;
+    for count in 1..=EVENTS {
+        assert_eq!(soon("the list arrives", lists.next()).await?.ok_or("the stream ended")??.len(), count);
+        tickets.push(lock.enqueue().await?);
+    }
+    assert!(total_requests(&proxy) <= 3 * EVENTS, "{} requests", total_requests(&proxy));
+    lock.request_revoke("maintenance").await?;
+    client.sync("/").await?;
+    let last = soon("the list arrives", lists.next()).await?.ok_or("the stream ended")??;
+    assert!(last[0].revocation.is_some(), "a contender whose data changed is read again");
+    Ok(())
+}
