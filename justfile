@@ -116,6 +116,11 @@ chaos *args:
 storm *args:
     cargo run -p menagerie-integration --features system --bin storm -- "$@"
 
+# Run 100,000 tasks under kills and pauses; on ZooKeeper: `just task-chaos --zookeeper --tasks 10000`
+[group('faults')]
+task-chaos *args:
+    {{release_harness}} task-chaos "$@"
+
 # Inject a fault every 20 seconds under load; reports to target/soak (some faults need root and libfaketime)
 [group('faults')]
 soak *args:
@@ -175,6 +180,11 @@ handover *args:
 [group('bench')]
 queue-rate *args:
     {{release_harness}} queue-rate "$@"
+
+# Compare master-worker's throughput with Celery's on Redis (needs redis-server, Python and PyPI)
+[group('bench')]
+task-rate *args:
+    {{release_harness}} task-rate "$@"
 
 # Measure lock throughput with and without a dedicated session thread
 [group('bench')]

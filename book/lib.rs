@@ -10,6 +10,7 @@ use menagerie_core::security::sasl::JaasConfig;
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::sasl::SaslConfig;
 use menagerie_core::state::auth::AuthConfig;
+use menagerie_recipes::master_worker::Master;
 
 /// The result type of a snippet.
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -21,6 +22,17 @@ pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
         snippet(client.clone()).await?;
         client.close().await?;
         Ok(())
+    })
+}
+
+/// Like `with_client`, but the client is the ambient one, and a master of the master-worker recipe is running.
+pub fn with_master(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
+    with_client(async |client| {
+        menagerie_recipes::init(client.clone());
+        tokio::select! {
+            result = snippet(client) => result,
+            stopped = Master::new().run() => match stopped? {},
+        }
     })
 }
 

@@ -1,35 +1,285 @@
-//! A master-worker cluster in one program: an embedded ensemble of three servers, two masters, three workers and a
-//! client that submits tasks.
+//! A job system in one program: three servers, two masters, three workers and a client that submits tasks.
 //!
-//! While the tasks run, the demo kills the active master, the ensemble's leader and a busy worker. The other processes
-//! must detect each failure and take over. The demo prints a table of results, and succeeds only if every task was done
-//! exactly once.
+//! While the tasks run, one of them fails and is retried, and the demo kills a worker, the active master and the
+//! leading server. It succeeds only if every task has exactly one result.
 //!
 //! Run `cargo run -p menagerie-examples --bin master_worker`. To run each role as a separate process, use
 //! `master_worker master|worker|submit|status --connect HOSTS`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::{Parser, Subcommand};
+use futures_util::StreamExt;
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 use menagerie_core::embedded::Ensemble;
-use menagerie_recipes::codec::Text;
-use menagerie_recipes::master_worker::{
-    AssignedTask, CompletedTask, Handler, LeastLoadedStrategy, Master, MasterEvent, TaskClient, TaskFailure, Worker,
-    WorkerEvent,
-};
+use menagerie_recipes::HandlerError;
+use menagerie_recipes::master_worker::{Master, MasterEvent, TaskClient, TaskKind, TaskStatus, Worker, WorkerEvent};
+use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, Runtime};
+use tokio::signal::ctrl_c;
+use tokio::time::sleep;
 
-const TASKS: u64 = 24;
-/// The session timeout of the demo's masters and workers. Short, so that the sessions of killed processes expire
-/// quickly, but long enough that live sessions survive on a slow machine.
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const TASKS: u64 = 30;
+const WORKERS: [&str; 3] = ["worker1", "worker2", "worker3"];
+const CONCURRENCY: usize = 2;
+/// The input whose first attempt fails.
+const FLAKY_NUMBER: u64 = 2;
+/// The session timeout of the demo's masters and workers. It is short, because failover waits for a session to expire.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 const DEMO_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// A task is a type. Its fields are the input.
+#[derive(Serialize, Deserialize)]
+struct Square(u64);
+
+impl TaskKind for Square {
+    const NAME: &str = "square";
+    type Output = u64;
+}
+
+/// Creates a worker that squares numbers, slowly enough to watch.
+fn worker(client: &Client, name: &str, report: Arc<Report>) -> Worker {
+    let (me, events) = (name.to_owned(), Arc::clone(&report));
+    Worker::new()
+        .on(client)
+        .name(name)
+        .concurrency(CONCURRENCY)
+        .handle(async move |Square(number), ctx| {
+            if number == FLAKY_NUMBER && ctx.attempt() == 1 {
+                report.print(format!("FAIL {}, which will be retried", ctx.task()));
+                return Err("the disk is busy".into());
+            }
+            let steps = 4 + number % 4;
+            for step in 0..steps {
+                ctx.progress(step as f64 / steps as f64);
+                sleep(Duration::from_millis(100)).await;
+            }
+            number.checked_mul(number).ok_or_else(|| HandlerError::permanent("the square is too large"))
+        })
+        .on_event(move |event| events.on_worker_event(&me, event))
+}
+
+fn master(client: &Client, name: &str, report: Arc<Report>) -> Master {
+    let me = name.to_owned();
+    Master::new().on(client).name(name).on_event(move |event| report.on_master_event(&me, event))
+}
+
+/// Submits the demo's tasks and collects their results. Causes a crash after every few results.
+async fn square_numbers(tasks: &TaskClient, cluster: &mut DemoCluster, bar: &ProgressBar) -> Result {
+    // On an overloaded machine, live workers can lose their short sessions too, and that can use up attempts.
+    let mut results = tasks.submit_all((1..=TASKS).map(Square)).max_attempts(10).await?;
+    cluster.report.print(format!("{TASKS} tasks submitted"));
+    let mut squares = BTreeMap::new();
+    while let Some((index, square)) = results.next().await {
+        squares.insert(index, square?);
+        bar.inc(1);
+        match squares.len() {
+            6 => cluster.kill("worker1"),
+            12 => cluster.kill_active_master(),
+            18 => cluster.kill_leading_server().await,
+            _ => {}
+        }
+    }
+    if !squares.into_values().eq((1..=TASKS).map(|number| number * number)) {
+        return Err("a result is wrong or missing".into());
+    }
+    if !tasks.list().await?.is_empty() {
+        return Err("a task remains after all results were collected".into());
+    }
+    Ok(())
+}
+
+/// Shows a bar for each slot of each worker, with the progress that the client reads from the servers.
+async fn show_progress(tasks: &TaskClient, bars: &MultiProgress, style: &ProgressStyle) -> Infallible {
+    let new_bar = |name: &'static str| bars.add(ProgressBar::new(100).with_style(style.clone()).with_prefix(name));
+    let slots = WORKERS.map(|name| (name, [name; CONCURRENCY].map(new_bar)));
+    loop {
+        let statuses = tasks.list().await.unwrap_or_default();
+        for (name, worker_bars) in &slots {
+            let mut running = statuses.iter().filter_map(|(task, status)| match status {
+                TaskStatus::Assigned { worker, attempt, progress } if worker == name => {
+                    Some((format!("{task}, attempt {attempt}"), progress.unwrap_or_default()))
+                }
+                _ => None,
+            });
+            for bar in worker_bars {
+                let (label, fraction) = running.next().unwrap_or_default();
+                bar.set_position((100.0 * fraction) as u64);
+                bar.set_message(label);
+            }
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn demo() -> Result {
+    let report = Arc::new(Report::default());
+    let mut cluster = DemoCluster::start(Arc::clone(&report)).await?;
+    let client = Client::builder().hosts(cluster.ensemble.connect_string()).session_timeout(DEMO_TIMEOUT);
+    let client = client.connect().await?;
+    let tasks = TaskClient::new().on(&client);
+
+    let style = ProgressStyle::with_template("{prefix:>8} [{bar:30}] {percent:>3}% {msg}")?.progress_chars("=> ");
+    let bar = report.bars.add(ProgressBar::new(TASKS).with_style(style.clone()).with_prefix("results"));
+    let outcome = tokio::select! {
+        outcome = square_numbers(&tasks, &mut cluster, &bar) => outcome,
+        never = show_progress(&tasks, &report.bars, &style) => match never {},
+        () = sleep(DEMO_TIMEOUT) => Err("the tasks did not finish in time".into()),
+    };
+    bar.finish_and_clear();
+    cluster.processes.clear();
+    client.close().await?;
+    cluster.ensemble.stop().await;
+    outcome?;
+
+    let events = report.events();
+    if BTreeSet::from_iter(&events.committed).len() != events.committed.len() {
+        return Err("two workers stored a result for the same task".into());
+    }
+    println!("{TASKS} tasks, 3 crashes: every task has exactly one result");
+    Ok(())
+}
+
+/// Prints the events of masters and workers, and records the ones that the demo needs.
+#[derive(Default)]
+struct Report {
+    /// The live display. It is hidden unless standard error is a terminal.
+    bars: MultiProgress,
+    events: Mutex<RecordedEvents>,
+}
+
+#[derive(Default)]
+struct RecordedEvents {
+    active_master: String,
+    /// The tasks whose outcome a worker has stored.
+    committed: Vec<String>,
+}
+
+impl Report {
+    /// Prints a line above the live display.
+    fn print(&self, line: impl Display) {
+        self.bars.suspend(|| println!("{line}"));
+    }
+
+    fn events(&self) -> MutexGuard<'_, RecordedEvents> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn on_master_event(&self, name: &str, event: MasterEvent) {
+        match event {
+            MasterEvent::Elected { epoch } => {
+                name.clone_into(&mut self.events().active_master);
+                self.print(format!("  {name} is the master now (epoch {epoch})"));
+            }
+            MasterEvent::WorkerLeft { worker, orphans } => {
+                self.print(format!("  {name} takes back {orphans} task(s) from {worker}, which has left"));
+            }
+            MasterEvent::Deposed => self.print(format!("  {name} is no longer the master")),
+            _ => {}
+        }
+    }
+
+    fn on_worker_event(&self, name: &str, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Registered => self.print(format!("  {name} is registered")),
+            WorkerEvent::Unregistered => self.print(format!("  {name} is no longer registered")),
+            WorkerEvent::Committed { task } => {
+                if self.bars.is_hidden() {
+                    self.print(format!("  {name} finished {task}"));
+                }
+                self.events().committed.push(task);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The servers, masters and workers of the demo.
+struct DemoCluster {
+    ensemble: Ensemble,
+    processes: BTreeMap<&'static str, SimulatedProcess>,
+    report: Arc<Report>,
+}
+
+impl DemoCluster {
+    async fn start(report: Arc<Report>) -> Result<Self> {
+        let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
+        let ensemble = ensemble.start().await?;
+        let (hosts, leader) = (ensemble.connect_string(), ensemble.leader().await);
+        report.print(format!("three servers listen on {hosts}; server {leader} is the leader"));
+        let mut processes = BTreeMap::new();
+        for name in ["master1", "master2"] {
+            let report = Arc::clone(&report);
+            processes.insert(name, SimulatedProcess::start(&hosts, move |client| master(client, name, report).run())?);
+        }
+        for name in WORKERS {
+            let report = Arc::clone(&report);
+            processes.insert(name, SimulatedProcess::start(&hosts, move |client| worker(client, name, report).run())?);
+        }
+        Ok(DemoCluster { ensemble, processes, report })
+    }
+
+    fn kill(&mut self, name: &str) {
+        self.report.print(format!("KILL {name}"));
+        self.processes.remove(name);
+    }
+
+    fn kill_active_master(&mut self) {
+        let name = self.report.events().active_master.clone();
+        self.kill(&name);
+    }
+
+    async fn kill_leading_server(&mut self) {
+        let leader = self.ensemble.leader().await;
+        self.report.print(format!("KILL server {leader}, the leader"));
+        self.ensemble.kill(leader).await;
+        let leader = self.ensemble.leader().await;
+        self.report.print(format!("  server {leader} is the new leader"));
+    }
+}
+
+/// A master or worker on its own runtime. Dropping it breaks the connection without closing the session, like a crash.
+struct SimulatedProcess(Option<Runtime>);
+
+impl SimulatedProcess {
+    /// Connects a new client and runs `role` with it.
+    fn start<F>(hosts: &str, role: impl FnOnce(&Client) -> F + Send + 'static) -> Result<Self>
+    where
+        F: Future<Output = std::result::Result<Infallible, menagerie_recipes::Error>> + Send + 'static,
+    {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let hosts = hosts.to_owned();
+        runtime.spawn(async move {
+            let client = loop {
+                // A dedicated session thread would outlive the runtime and unregister the process in an orderly way.
+                let builder = Client::builder().hosts(hosts.as_str()).dedicated_thread(false);
+                match builder.session_timeout(SESSION_TIMEOUT).connect().await {
+                    Ok(client) => break client,
+                    Err(error) => eprintln!("a master or worker cannot connect: {error}"),
+                }
+            };
+            let Err(error) = role(&client).await;
+            eprintln!("a master or worker has stopped: {error}");
+        });
+        Ok(SimulatedProcess(Some(runtime)))
+    }
+}
+
+impl Drop for SimulatedProcess {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
 
 #[derive(Parser)]
 #[command(about = "A master-worker cluster. Runs the whole demo by default, or a single role")]
@@ -46,15 +296,13 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum RoleCommand {
-    /// Run the whole demo in this process
-    Demo,
-    /// Run a master, which is on standby until it is elected
+    /// Run a master until Ctrl-C. It is on standby until it is elected
     Master {
         /// Name of the master (default: `master-<pid>`)
         #[arg(long)]
         name: Option<String>,
     },
-    /// Run a worker
+    /// Run a worker. After Ctrl-C it finishes its running tasks
     Worker {
         /// Name of the worker (default: `worker-<pid>`)
         #[arg(long)]
@@ -70,277 +318,50 @@ enum RoleCommand {
     Status,
 }
 
-fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let outcome = match Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(run(cli)),
-        Err(error) => Err(error.into()),
-    };
-    match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+/// Runs one role against external servers, or the demo if the command line names no role.
+async fn run(cli: Cli) -> Result {
+    let Some(role) = cli.role else { return demo().await };
+    let session_timeout = Duration::from_millis(cli.session_timeout_ms);
+    let client = Client::builder().hosts(cli.connect).session_timeout(session_timeout).connect().await?;
+    let tasks = TaskClient::new().on(&client);
+    let report = Arc::new(Report::default());
+    report.bars.set_draw_target(ProgressDrawTarget::hidden());
+    let or_default =
+        |name: Option<String>, role: &str| name.unwrap_or_else(|| format!("{role}-{}", std::process::id()));
+    match role {
+        RoleCommand::Master { name } => {
+            master(&client, &or_default(name, "master"), report).run_until(ctrl_c()).await?;
+        }
+        RoleCommand::Worker { name } => {
+            worker(&client, &or_default(name, "worker"), report).run_until(ctrl_c()).await?;
+        }
+        RoleCommand::Submit { numbers } => {
+            let mut handles = Vec::new();
+            for number in numbers {
+                handles.push((number, tasks.submit(Square(number)).await?));
+            }
+            println!("{} tasks submitted", handles.len());
+            for (number, handle) in handles {
+                let done = handle.completed().await?;
+                println!("{number}² = {} ({} by {})", done.output, done.task, done.worker);
+            }
+        }
+        RoleCommand::Status => {
+            for (task, status) in tasks.list().await? {
+                println!("{task}: {status}");
+            }
+        }
+    }
+    Ok(client.close().await?)
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    match run(Cli::parse()).await {
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("master_worker: {error}");
             ExitCode::FAILURE
         }
-    }
-}
-
-async fn run(cli: Cli) -> Result<bool, Box<dyn Error>> {
-    let Some(role) = cli.role else { return demo().await };
-    let connect = || connect(&cli.connect, Duration::from_millis(cli.session_timeout_ms));
-    let name = |given: Option<String>, role| given.unwrap_or_else(|| format!("{role}-{}", std::process::id()));
-    match role {
-        RoleCommand::Demo => return demo().await,
-        RoleCommand::Master { name: given } => {
-            master(&connect().await?, &name(given, "master"), EventLog::default()).run().await?;
-        }
-        RoleCommand::Worker { name: given } => {
-            worker(&connect().await?, &name(given, "worker"), EventLog::default()).run().await?;
-        }
-        RoleCommand::Submit { numbers } => {
-            let client = connect().await?;
-            let tasks = TaskClient::new().on(&client);
-            let mut handles = Vec::new();
-            for number in numbers {
-                handles.push((number, tasks.submit("square", number.to_string()).await?));
-            }
-            println!("{} tasks submitted", handles.len());
-            for (number, handle) in handles {
-                let done = handle.await?;
-                println!("{number}² = {} ({} by {})", String::from_utf8_lossy(&done.output), done.task, done.worker);
-            }
-            client.close().await?;
-        }
-        RoleCommand::Status => {
-            for (task, status) in TaskClient::new().on(&connect().await?).list().await? {
-                println!("{task}: {status:?}");
-            }
-        }
-    }
-    Ok(true)
-}
-
-async fn connect(hosts: &str, session_timeout: Duration) -> Result<Client, menagerie_core::client::Error> {
-    Client::builder().hosts(hosts).session_timeout(session_timeout).connect().await
-}
-
-/// A shared record of the events that masters and workers report: the current master, and the workers that started and
-/// committed each task.
-#[derive(Clone, Default)]
-struct EventLog(Arc<Mutex<ReportedEvents>>);
-
-#[derive(Default)]
-struct ReportedEvents {
-    master: Option<String>,
-    started: BTreeMap<String, Vec<String>>,
-    committed: BTreeMap<String, Vec<String>>,
-}
-
-impl EventLog {
-    fn with<T>(&self, f: impl FnOnce(&mut ReportedEvents) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
-fn master(client: &Client, name: &str, event_log: EventLog) -> Master {
-    let me = name.to_owned();
-    Master::new().on(client).name(name).strategy(LeastLoadedStrategy).on_event(move |event| match event {
-        MasterEvent::Elected { epoch } => {
-            println!("  {me} is the master now (epoch {epoch})");
-            event_log.with(|events| events.master = Some(me.clone()));
-        }
-        MasterEvent::WorkerLeft { worker, orphans } => println!("  {me}: {worker} left, orphaning {orphans} task(s)"),
-        MasterEvent::Reassigned { task, from, to } => println!("  {me}: reassigned {task} from {from} to {to}"),
-        MasterEvent::WorkerJoined { worker } => println!("  {me}: {worker} joined"),
-        MasterEvent::Deposed => println!("  {me} is no longer the master"),
-        _ => {}
-    })
-}
-
-fn worker(client: &Client, name: &str, event_log: EventLog) -> Worker {
-    let me = name.to_owned();
-    Worker::new().on(client).name(name).handler("square", SquareHandler).on_event(move |event| match event {
-        WorkerEvent::Registered => println!("  {me} is registered"),
-        WorkerEvent::Unregistered => println!("  {me} is no longer registered and cancels its tasks"),
-        WorkerEvent::Started { task, .. } => {
-            event_log.with(|events| events.started.entry(task).or_default().push(me.clone()));
-        }
-        WorkerEvent::Committed { task, .. } => {
-            println!("  {me} finished {task}");
-            event_log.with(|events| events.committed.entry(task).or_default().push(me.clone()));
-        }
-        WorkerEvent::Rejected { task } => println!("  {me} no longer owns {task}; its result was discarded"),
-        _ => {}
-    })
-}
-
-struct SquareHandler;
-
-#[async_trait::async_trait]
-impl Handler for SquareHandler {
-    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
-        let number: u64 = task.decode(&Text)?.parse()?;
-        tokio::time::sleep(Duration::from_millis(150)).await;
-        Ok((number * number).to_string().into())
-    }
-}
-
-/// A master or worker on its own runtime. Shutting down the runtime breaks the connection without closing the session,
-/// like a crash.
-struct SimulatedProcess(Runtime);
-
-impl SimulatedProcess {
-    /// Connects a new session and runs `role` with it.
-    fn start<F>(hosts: &str, role: impl FnOnce(Client) -> F + Send + 'static) -> Result<Self, Box<dyn Error>>
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let hosts = hosts.to_owned();
-        runtime.spawn(async move {
-            let client = loop {
-                match connect(&hosts, SESSION_TIMEOUT).await {
-                    Ok(client) => break client,
-                    Err(error) => eprintln!("a master or worker cannot connect: {error}"),
-                }
-            };
-            role(client).await;
-        });
-        Ok(SimulatedProcess(runtime))
-    }
-
-    fn kill(self) {
-        self.0.shutdown_background();
-    }
-}
-
-async fn demo() -> Result<bool, Box<dyn Error>> {
-    let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
-    let mut ensemble = ensemble.start().await?;
-    let hosts = ensemble.connect_string();
-    println!("three servers listen on {hosts}; server {} is the leader", ensemble.leader().await);
-    let event_log = EventLog::default();
-    let mut masters = BTreeMap::new();
-    for name in ["master1", "master2"] {
-        let event_log = event_log.clone();
-        let run = move |client: Client| {
-            let master = master(&client, name, event_log);
-            async move {
-                let Err(error) = master.run().await;
-                println!("  {name} stops: {error}");
-            }
-        };
-        masters.insert(name.to_owned(), SimulatedProcess::start(&hosts, run)?);
-    }
-    let mut workers = BTreeMap::new();
-    for name in ["worker1", "worker2", "worker3"] {
-        let event_log = event_log.clone();
-        let run = move |client: Client| {
-            let worker = worker(&client, name, event_log);
-            async move {
-                let Err(error) = worker.run().await;
-                println!("  {name} stops: {error}");
-            }
-        };
-        workers.insert(name.to_owned(), SimulatedProcess::start(&hosts, run)?);
-    }
-    let client = connect(&hosts, DEMO_TIMEOUT).await?;
-    let outcome = tokio::time::timeout(
-        DEMO_TIMEOUT,
-        run_scenario(&client, &event_log, &mut ensemble, &mut masters, &mut workers),
-    )
-    .await;
-    for process in masters.into_values().chain(workers.into_values()) {
-        process.kill();
-    }
-    client.close().await?;
-    ensemble.stop().await;
-    outcome.map_err(|_| "the tasks did not finish in time")?
-}
-
-async fn run_scenario(
-    client: &Client,
-    event_log: &EventLog,
-    ensemble: &mut Ensemble,
-    masters: &mut BTreeMap<String, SimulatedProcess>,
-    workers: &mut BTreeMap<String, SimulatedProcess>,
-) -> Result<bool, Box<dyn Error>> {
-    let tasks = TaskClient::new().on(client);
-    let mut handles = Vec::new();
-    for number in 1..=TASKS {
-        handles.push((number, tasks.submit("square", number.to_string()).await?));
-    }
-    println!("{TASKS} tasks submitted");
-    let master =
-        poll_until(|| event_log.with(|events| events.master.clone().filter(|_| events.committed.len() >= 4))).await;
-    println!("KILL {master}, the active master");
-    if let Some(process) = masters.remove(&master) {
-        process.kill();
-    }
-    let leader = ensemble.leader().await;
-    println!("KILL server {leader}, the leader");
-    ensemble.kill(leader).await;
-    println!("  server {} is the new leader", ensemble.leader().await);
-    let busy = poll_until(|| event_log.with(|events| busy_worker(events))).await;
-    println!("KILL {busy}, in the middle of a task");
-    if let Some(process) = workers.remove(&busy) {
-        process.kill();
-    }
-    let mut rows = Vec::new();
-    for (number, handle) in handles {
-        rows.push((number, handle.await?));
-    }
-    let left = tasks.list().await?.len();
-    if left > 0 {
-        println!("{left} unexpected tasks remain");
-    }
-    Ok(print_results(&rows, event_log, &busy) && left == 0)
-}
-
-/// Prints the outcome of each task. Returns whether every task was done exactly once: it has the correct result, and
-/// only one worker committed it.
-fn print_results(rows: &[(u64, CompletedTask)], event_log: &EventLog, killed: &str) -> bool {
-    println!("\n{:<18}{:>4}  {:>6}  {:<9}{:>6}{:>9}", "task", "n", "n²", "done by", "starts", "results");
-    let (mut total_starts, mut all_correct) = (0, true);
-    for (number, done) in rows {
-        let output = String::from_utf8_lossy(&done.output);
-        let (started, committed) = event_log.with(|events| {
-            let of = |map: &BTreeMap<String, Vec<String>>| map.get(&done.task).cloned().unwrap_or_default();
-            (of(&events.started).len(), of(&events.committed))
-        });
-        // A worker that is killed right after its commit never reports the commit.
-        let is_once = committed == [done.worker.clone()] || (committed.is_empty() && done.worker == killed);
-        all_correct &= is_once && started >= 1 && output == (number * number).to_string();
-        total_starts += started;
-        println!(
-            "{:<18}{number:>4}  {output:>6}  {:<9}{started:>6}{:>9}",
-            done.task,
-            done.worker,
-            usize::from(is_once)
-        );
-    }
-    let names: BTreeSet<&str> = rows.iter().map(|(_, done)| done.task.as_str()).collect();
-    all_correct &= names.len() as u64 == TASKS;
-    println!("\n{TASKS} tasks, started {total_starts} times, {} results", names.len());
-    println!(
-        "{}",
-        if all_correct { "every task was done exactly once" } else { "WRONG: not every task was done exactly once" }
-    );
-    all_correct
-}
-
-/// Returns a worker that has started a task but not finished it.
-fn busy_worker(events: &ReportedEvents) -> Option<String> {
-    let mut unfinished = events.started.iter().filter(|(task, _)| !events.committed.contains_key(*task));
-    unfinished.find_map(|(_, workers)| workers.last().cloned())
-}
-
-async fn poll_until<T>(mut f: impl FnMut() -> Option<T>) -> T {
-    loop {
-        if let Some(found) = f() {
-            return found;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

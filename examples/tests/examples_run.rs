@@ -10,10 +10,11 @@ use menagerie::shell::{OutputMode, Shell, ShellOptions};
 use menagerie_core::embedded::Server;
 
 #[test]
-fn the_master_worker_cluster_does_every_task_exactly_once() {
+fn the_master_worker_cluster_gives_every_task_exactly_one_result() {
     let text =
-        assert_succeeds(&mut Command::new(env!("CARGO_BIN_EXE_master_worker")), "every task was done exactly once\n");
+        assert_succeeds(&mut Command::new(env!("CARGO_BIN_EXE_master_worker")), "every task has exactly one result\n");
     assert!(["KILL master", "KILL server", "KILL worker"].iter().all(|kill| text.contains(kill)), "{text}");
+    assert!(text.contains(" finished task-") && !text.contains('\x1b'), "a pipe must get plain lines: {text}");
 }
 
 #[test]

@@ -30,7 +30,7 @@
 //! | Elect a leader, with automatic failover | [`Election`] |
 //! | Divide items among the running processes | [`Partition`] |
 //! | Deliver each job to one consumer | [`Queue`] |
-//! | Distribute tasks and collect their results | [`master_worker`] |
+//! | Run background jobs with retries, and collect their results | [`master_worker`] |
 //! | Deliver every message to every subscriber | [`Topic`] |
 //! | Track which processes are running | [`Group`], or [`discovery`] for services with addresses |
 //! | Keep a znode in place while the program runs | [`PersistentNode`] |
@@ -75,13 +75,13 @@
 //! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | Coordinators and participants continue | Lost replies, crashed coordinators and participants |
 //! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Continues under a new lock | Lost replies, races, lost locks |
 //! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
-//! | [`master_worker`] | Each task has exactly one result, even if the master or workers crash | – | Each state transition is one multi | Continues in a new session; tasks are reassigned | Crashes, session expiry |
+//! | [`master_worker`] | Each task has exactly one outcome, even if masters or workers crash; its handler may run more than once | – | A submit is found by its receipt; every other step is a multi that checks its preconditions | Masters, workers and handles continue; the worker's tasks are retried | Crashes, session expiry, lost replies, poison tasks |
 //!
 //! Types from other crates that appear in the API, such as [`Bytes`], [`Acl`] and [`Stat`], are re-exported here, so an
 //! application needs no direct dependency on `bytes` or `menagerie-core`.
 //!
-//! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later. To test your program against a server that
-//! drops connections and replies, enable the `testing` feature and see the
+//! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later; [`master_worker`] needs 3.6. To test your
+//! program against a server that drops connections and replies, enable the `testing` feature and see the
 //! [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing) module.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -115,6 +115,7 @@ pub mod two_phase;
 pub mod txn;
 
 mod common;
+mod execution;
 mod guard;
 mod node_keeper;
 pub mod persistent_node;
@@ -124,7 +125,6 @@ mod session;
 mod wait_queue;
 mod watch;
 
-pub use async_trait::async_trait;
 pub use barrier::Barrier;
 pub use bytes::{self, Bytes};
 pub use cache::Cache;
@@ -134,6 +134,7 @@ pub use common::error::{Error, GuardedWorkError};
 pub use counter::Counter;
 pub use double_barrier::DoubleBarrier;
 pub use election::Election;
+pub use execution::error::HandlerError;
 pub use group::Group;
 pub use guard::fence::FencedMulti;
 pub use guard::fence::FencingToken;

@@ -78,7 +78,7 @@ pub enum PersistentNodeKind {
     Ttl(Duration),
 }
 
-/// A sender that is dropped to signal that the `touch` child has been deleted.
+/// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
 type RemovedSignal = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.

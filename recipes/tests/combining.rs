@@ -163,3 +163,17 @@ async fn oversized_value_fails_only_its_own_write() -> TestResult {
     assert_eq!(value.get().await?.value, "small");
     Ok(())
 }
+
+/// Regression test: when the znode had to be recreated, one oversized value failed every write combined with it.
+#[tokio::test]
+async fn oversized_value_for_a_missing_znode_fails_only_its_own_write() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let value = SharedValue::open_as(Text, service.path("value"), String::new()).on(&client).await?;
+    client.delete(value.path(), -1).await?;
+    let (large, small) = ("x".repeat(8 << 20), "small".to_owned());
+    let (oversized, fitting) = tokio::join!(value.set(&large), value.set(&small));
+    assert!(oversized.is_err());
+    fitting?;
+    assert_eq!(value.get().await?.value, small);
+    Ok(())
+}

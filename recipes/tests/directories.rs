@@ -161,7 +161,7 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     guards.push(Box::new(RwLock::write("/app/changed").on(&client).await?.downgrade().await?));
     guards.push(Box::new(Lock::acquire("/app/durable").on(&client).durable("host-1").await?));
     let tasks = TaskClient::new().on(&client).root("/app/work");
-    guards.push(Box::new(tasks.submit("idle", "").await?));
+    guards.push(Box::new(tasks.submit_raw("idle", "").await?));
     let found = app_acls(&client).await?;
     let client_acl = vec![Acl::digest(Perms::ALL, "app:secret")];
     assert!(found.len() > 40, "{found:?}");

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::subscriber::set_subscriber;
+use crate::support::task_cluster::{TaskCluster, completed};
 use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
@@ -106,12 +107,18 @@ impl Subscriber for RecordingSubscriber {
         }
     }
 
-    fn record_follows_from(&self, _span: &Id, _follows: &Id) {}
+    fn record_follows_from(&self, span: &Id, follows: &Id) {
+        let mut recorded = self.recorded();
+        let name = recorded.spans[follows.into_u64() as usize - 1].metadata.name();
+        recorded.spans[span.into_u64() as usize - 1].fields.insert("follows".to_owned(), name.to_owned());
+    }
 
     fn event(&self, event: &Event<'_>) {
         if event.metadata().target() == "menagerie_recipes::metrics" {
             let mut fields = BTreeMap::new();
             event.record(&mut FieldVisitor(&mut fields));
+            fields.remove("kind");
+            fields.remove("outcome");
             let loss = fields.remove("loss").map(|loss| format!(" {loss}")).unwrap_or_default();
             let recipe = fields.remove("recipe");
             let metric = |(name, value): (String, String)| RecordedMetric {
@@ -310,5 +317,27 @@ async fn lock_spans_record_position_and_token() -> TestResult {
     assert_eq!(held.get("path").map(String::as_str), Some(second.path()));
     assert_eq!(held.get("token"), Some(&second.token().number().to_string()));
     assert_eq!(recorder.span("lock.acquire")?.get("ahead").map(String::as_str), Some("0"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn task_has_linked_spans_and_metrics() -> TestResult {
+    let subscriber = RecordingSubscriber::default();
+    let _guard = set_subscriber(subscriber.clone());
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master("m1").await?;
+    let task = cluster.tasks().await?.submit_raw("echo", "").trace_context("00-abc-01").await?;
+    let backlog = async || Ok(subscriber.values("gauge.menagerie_recipes.task_backlog").pop());
+    eventually("the backlog is reported", backlog, |last| last.as_deref() == Some("1")).await?;
+    assert!(!subscriber.values("gauge.menagerie_recipes.task_age_seconds").is_empty());
+    let mut worker = cluster.worker("w1").await?;
+    worker.committed().await?;
+    completed(&task).await?;
+    eventually("the backlog is empty", backlog, |last| last.as_deref() == Some("0")).await?;
+    assert_eq!(subscriber.values("histogram.menagerie_recipes.task_attempts"), ["1"]);
+    assert_eq!(subscriber.values("histogram.menagerie_recipes.task_duration_seconds").len(), 1);
+    let (submit, run) = (subscriber.span("task.submit")?, subscriber.span("task.run")?);
+    assert_eq!([&submit["task"], &run["task"]], [task.name(); 2]);
+    assert_eq!([&run["link"], &run["follows"], &run["trace"]], [&submit["link"][..], "task.submit", "00-abc-01"]);
     Ok(())
 }

@@ -281,7 +281,7 @@ async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> Te
         TestResult::Ok(foreign_task.path)
     };
     let (submitted, foreign_task) =
-        tokio::join!(soon("the task is submitted", tasks.submit("resize", "cat.png")), foreign_task);
+        tokio::join!(soon("the task is submitted", tasks.submit_raw("resize", "cat.png").into_future()), foreign_task);
     assert_eq!(foreign_task.as_deref().ok(), Some("/tasks/task-2147483647"));
     assert_eq!(other.get_data(&foreign_task?).await?.0, "theirs");
     assert!(other.exists(&format!("/tasks/{}", submitted??.name())).await?.is_some());
@@ -295,7 +295,7 @@ async fn task_names_are_unique_after_sequence_overflow() -> TestResult {
     let tasks = TaskClient::new().on(&preloaded.service.client().await?);
     let mut names = Vec::new();
     for _ in 0..4 {
-        names.push(tasks.submit("resize", "cat.png").await?.name().to_owned());
+        names.push(tasks.submit_raw("resize", "cat.png").await?.name().to_owned());
     }
     names.sort_unstable();
     names.dedup();

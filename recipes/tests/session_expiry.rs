@@ -11,6 +11,7 @@ use menagerie_core::client::{Client, State};
 use menagerie_recipes::counter::IdAllocator;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::master_worker::{Master, MasterEvent, TaskClient, TaskContext, TaskStatus, Worker};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::shared::ValueChange;
@@ -52,6 +53,10 @@ const ROWS: &[Row] = rows![
     counter,
     shared_value,
     queue,
+    queue_consume,
+    master,
+    worker,
+    task_client,
     rate_limit,
     topic,
     cache,
@@ -346,6 +351,77 @@ async fn queue(f: &Fixture) -> TestResult {
     f.close().await
 }
 
+async fn queue_consume(f: &Fixture) -> TestResult {
+    let (queue, (started, mut starts)) = (on!(f, Queue::<u32>::at("/queue")), tokio::sync::mpsc::unbounded_channel());
+    queue.put(&1).await?;
+    let consumer = queue.consume(1, async move |_, context| {
+        started.send(context.attempt())?;
+        if context.attempt() == 1 { std::future::pending().await } else { Ok(()) }
+    });
+    let (ended, checked) = tokio::join!(consumer.run(), async {
+        assert_eq!(starts.recv().await, Some(1));
+        f.expire().await?;
+        assert_eq!(starts.recv().await, Some(2));
+        eventually("the item is acknowledged", async || Ok(queue.len().await?), |items| *items == 0).await?;
+        f.close().await
+    });
+    assert!(ended.is_err_and(|error| error.is_session_over()), "`close` must end the run");
+    checked
+}
+
+async fn master(f: &Fixture) -> TestResult {
+    let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+    let master = on!(f, Master::new()).on_event(move |event| drop(sender.send(event)));
+    let (ended, checked) = tokio::join!(master.run(), async {
+        assert_eq!(events.recv().await, Some(MasterEvent::Elected { epoch: 1 }));
+        f.expire().await?;
+        assert_eq!(events.recv().await, Some(MasterEvent::Deposed));
+        assert_eq!(events.recv().await, Some(MasterEvent::Elected { epoch: 2 }));
+        f.close().await
+    });
+    assert!(ended.is_err_and(|error| error.is_session_over()), "`close` must end the run");
+    checked
+}
+
+async fn worker(f: &Fixture) -> TestResult {
+    let (started, mut starts) = tokio::sync::mpsc::unbounded_channel::<TaskContext>();
+    let worker = on!(f, Worker::new()).handle_raw("echo", async move |input, context| {
+        started.send(context.clone())?;
+        if context.attempt() == 1 { std::future::pending().await } else { Ok(input) }
+    });
+    let (ended, _master, checked) = tokio::join!(worker.run(), Master::new().on(&f.other).run(), async {
+        let task = TaskClient::new().on(&f.other).submit_raw("echo", "").await?;
+        let first = starts.recv().await.ok_or("ended")?;
+        f.expire().await?;
+        assert_eq!(task.completed().await?.attempts, 2);
+        let late = first.fenced().create("/late", "", CreateMode::Persistent).commit().await;
+        assert!(first.is_cancelled() && matches!(late, Err(Error::SessionExpired)), "{late:?}");
+        f.close().await
+    });
+    assert!(ended.is_err_and(|error| error.is_session_over()), "`close` must end the run");
+    checked
+}
+
+async fn task_client(f: &Fixture) -> TestResult {
+    let tasks = on!(f, TaskClient::new());
+    let task = tasks.submit_raw("echo", "").await?;
+    let (mut results, mut statuses) = (tasks.submit_all_raw("echo", [""]).await?, task.status());
+    assert!(matches!(statuses.next().await, Some(Ok(TaskStatus::Waiting { .. }))));
+    let finish = async || {
+        for path in ["/tasks/task-0000000000/status", "/tasks/task-0000000001/status"] {
+            f.other.create(path, "done w1 ok", CreateMode::Persistent).await?;
+        }
+        Ok::<_, Error>(())
+    };
+    assert_eq!(f.expire_during(task.result(), ("/tasks", 2), finish).await?, "ok");
+    assert!(matches!(statuses.next().await, Some(Ok(TaskStatus::Done { .. }))));
+    assert_eq!(results.next().await.ok_or("ended")?.1?, "ok");
+    let later = tasks.submit_raw("echo", "").await?;
+    let (ended, closed) = tokio::join!(later.result(), f.close());
+    assert!(ended.is_err_and(|error| error.is_session_over()), "`close` must end the wait");
+    closed
+}
+
 async fn rate_limit(f: &Fixture) -> TestResult {
     let limit = on!(f, RateLimit::at("/limit", 2, Duration::from_hours(1)));
     limit.acquire().await?;
@@ -423,7 +499,7 @@ async fn migration(f: &Fixture) -> TestResult {
     let blocker = Lock::acquire("/migrations/shop-lock").on(&f.other).await?;
     let migration = on!(f, Migration::at("/migrations", "shop")).step("1", |step| step.create("/shelf", ""));
     let queue = ("/migrations/shop-lock", 2);
-    assert_eq!(f.expire_during(migration.apply(), queue, async || blocker.release().await).await?, ["1"]);
+    assert_eq!(f.expire_during(Box::pin(migration.apply()), queue, async || blocker.release().await).await?, ["1"]);
     f.close().await
 }
 

@@ -3,25 +3,23 @@
 use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, eventually, expire_and_wait, soon,
-    start_with_client, start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, eventually, expire_and_wait, soon, start_with_client,
+    start_with_proxy,
 };
-use bytes::Bytes;
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::CandidateRole;
-use menagerie_recipes::master_worker::{AssignedTask, Handler, Master, TaskClient, TaskFailure, Worker};
+use menagerie_recipes::master_worker::Worker;
 use menagerie_recipes::partition::PartitionShareGuard;
 use menagerie_recipes::persistent_node::PersistentNodeKind;
 use menagerie_recipes::{DoubleBarrier, Election, Error, Group, Lock, LossPolicy, Partition, PersistentNode, Queue};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 /// The time that the simulated work takes to finish after it is recalled.
 const WIND_DOWN_TIME: Duration = Duration::from_millis(50);
@@ -235,61 +233,4 @@ async fn shutdown_interrupts_the_wait_for_a_new_session() -> TestResult {
     let ended = soon("both recipes stop", both).await?;
     assert!(matches!(ended, (Ok(None), Ok(()))), "{ended:?}");
     Ok(())
-}
-
-/// A handler that reports when it starts a task, and then waits for a permit before it finishes.
-struct GatedHandler(mpsc::UnboundedSender<()>, Arc<Semaphore>);
-
-#[async_trait::async_trait]
-impl Handler for GatedHandler {
-    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
-        self.0.send(())?;
-        self.1.acquire().await?.forget();
-        Ok(task.payload().clone())
-    }
-}
-
-/// On shutdown, a worker finishes its running task and leaves a newly assigned task to another worker, although it has
-/// a free slot.
-#[tokio::test]
-async fn worker_finishes_started_tasks_and_leaves_the_rest_on_shutdown() -> TestResult {
-    let service = TestService::start().await?;
-    let (client, other) = (service.client().await?, service.client().await?);
-    let root = service.path("cluster");
-    service.create_znode(&root).await?;
-    let ((begin, mut begun), gate) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
-    let slow = || GatedHandler(begin.clone(), Arc::clone(&gate));
-    let (stop, stopped) = shutdown_signal();
-    let worker =
-        Worker::new().on(&client).root(&root).name("one").slots(2).handler("slow", slow()).run_until(stopped());
-    let submit = async {
-        let tasks = TaskClient::new().on(&other).root(&root);
-        let first = tasks.submit("slow", "first").await?;
-        assert!(soon("the first task starts", begun.recv()).await?.is_some());
-        drop(stop);
-        let second = tasks.submit("slow", "second").await?;
-        let assigned = format!("{root}/assign/one/{}", second.name());
-        eventually("the task is assigned", async || Ok(client.exists(&assigned).await?), Option::is_some).await?;
-        assert!(tokio::time::timeout(WIND_DOWN_TIME, begun.recv()).await.is_err(), "the second task was started");
-        gate.add_permits(1);
-        TestResult::Ok((first, second))
-    };
-    let work = async {
-        let (ended, tasks) = tokio::join!(soon("the worker stops", worker), submit);
-        let (first, second) = tasks?;
-        ended??;
-        assert_eq!(soon("the first task completes", first.into_future()).await??.output, "first");
-        assert!(other.get_children(&format!("{root}/workers")).await?.is_empty());
-        gate.add_permits(1);
-        let next = Worker::new().on(&other).root(&root).name("two").handler("slow", slow());
-        tokio::select! {
-            ended = next.run() => match ended? {},
-            done = soon("the second task completes", second.into_future()) => assert_eq!(done??.output, "second"),
-        }
-        TestResult::Ok(())
-    };
-    tokio::select! {
-        ended = Master::new().on(&other).root(&root).run() => match ended? {},
-        done = work => done,
-    }
 }

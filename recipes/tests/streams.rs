@@ -30,7 +30,7 @@ async fn finished_streams_can_be_polled_again() -> TestResult {
     let topic = Topic::<String>::at(format!("{root}/topic")).on(&client).subscribe(StartPosition::Now).await?;
     let group = Group::at(format!("{root}/group")).on(&client).members().await?;
     let queue = Queue::<String>::at(format!("{root}/queue")).on(&client);
-    let task = TaskClient::new().on(&client).root(format!("{root}/tasks")).submit("none", "").await?;
+    let task = TaskClient::new().on(&client).root(format!("{root}/tasks")).submit_raw("none", "").await?;
     client.close().await?;
     assert_fused("the cache event stream ends", cache.events()).await?;
     assert_fused("the shared value stream ends", shared.changes()).await?;

@@ -1,34 +1,48 @@
-//! Tests for `TaskClient::submit` when the reply to its create is lost.
+//! Tests for `TaskClient`: lost replies, session expiry, bulk submits, and the cost of a task in requests and bytes.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
-use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy, wait_for_fault};
-use menagerie_core::wire::OpCode;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::support::task_cluster::{TaskCluster, completed};
+use crate::support::{FaultProxy, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt};
+use menagerie_core::client::Client;
+use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_recipes::Error;
-use menagerie_recipes::master_worker::TaskClient;
+use menagerie_recipes::master_worker::{Master, TaskClient, TaskStatus, Worker};
+
+const LOST_MESSAGES: [ProxyFault; 2] =
+    [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)];
+
+/// Submits tasks that no worker handles.
+async fn fill_backlog(tasks: &TaskClient, count: usize) -> TestResult {
+    Ok(tasks.submit_all_raw("idle", std::iter::repeat_n("", count)).await.map(drop)?)
+}
 
 /// Regression test: the reply to the create was lost, and the session expired before the client could check the
 /// outcome. `submit` reported the expiry, and the caller submitted the task a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_is_submitted_once_when_the_session_expires_during_submit() -> TestResult {
-    let service = TestService::start().await?;
-    let root = service.path("cluster");
-    for (round, fault) in
-        [ProxyFault::BeforeReply as fn(OpCode) -> ProxyFault, ProxyFault::BeforeRequest].into_iter().enumerate()
-    {
-        let (client, proxy) = service.client_with_proxy().await?;
-        let tasks = TaskClient::new().on(&client).root(&root);
-        drop(tasks.submit("square", "0").await?);
-        proxy.inject_partition(fault(OpCode::Create2));
+    let cluster = TaskCluster::start().await?;
+    let other = cluster.tasks().await?;
+    fill_backlog(&other, 1).await?;
+    for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
+        let (client, proxy) = cluster.service.client_with_proxy().await?;
+        proxy.inject_partition(fault);
         let expire = async {
             wait_for_fault(&proxy).await?;
-            service.expire(&client).await?;
+            cluster.service.expire(&client).await?;
             proxy.heal();
             TestResult::Ok(())
         };
-        let (handle, expired) = tokio::join!(soon("`submit` returns", tasks.submit("square", "7")), expire);
+        let submit = cluster.tasks_on(&client).submit_raw("square", "7").into_future();
+        let (handle, expired) = tokio::join!(soon("`submit` returns", submit), expire);
         expired?;
-        let found = TaskClient::new().on(&service.client().await?).root(&root).list().await?;
-        assert_eq!(found.len(), 2 * (round + 1));
-        assert_eq!(found.last().map(|(name, _)| name.as_str()), Some(handle??.name()));
+        let found = cluster.children("tasks").await?;
+        assert_eq!((found.len(), found.last().map(String::as_str)), (round + 2, Some(handle??.name())));
+        cluster.wait_for_children("receipts", 0).await?;
     }
     Ok(())
 }
@@ -37,13 +51,209 @@ async fn task_is_submitted_once_when_the_session_expires_during_submit() -> Test
 /// had been created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
-    let (service, client, proxy) = start_with_proxy().await?;
-    let root = service.path("cluster");
-    let tasks = TaskClient::new().on(&client).root(&root);
-    drop(tasks.submit("square", "0").await?);
-    service.set_permissions(&format!("{root}/tasks"), "ca").await?;
-    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
-    let outcome = soon("`submit` returns", tasks.submit("square", "7")).await?;
+    let cluster = TaskCluster::start().await?;
+    fill_backlog(&cluster.tasks().await?, 1).await?;
+    // The client may not read the znodes that it creates.
+    let proxy = FaultProxy::start(cluster.service.hosts()).await?;
+    let acl = vec![Acl::new(Perms::WRITE, "world", "anyone")];
+    let client = Client::builder().hosts(proxy.hosts()).acl(acl).connect().await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    let outcome = soon("`submit` returns", cluster.tasks_on(&client).submit_raw("square", "7").into_future()).await?;
     assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{:?}", outcome.err());
     Ok(())
+}
+
+/// Without its receipt and its task, a submit that was applied looks like one that was not.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master_with(|master| master.result_ttl(Duration::ZERO)).await?;
+    let mut worker = cluster.worker("w1").await?;
+    worker.registered().await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let outage = async {
+        worker.committed().await?;
+        cluster.wait_for_children("tasks", 0).await?;
+        cluster.wait_for_children("receipts", 0).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let submit = cluster.tasks_on(&client).submit_raw("echo", "").into_future();
+    let (outcome, outage) = tokio::join!(soon("`submit` returns", submit), outage);
+    outage?;
+    assert!(matches!(outcome?, Err(Error::Indeterminate { .. })));
+    Ok(())
+}
+
+/// Regression test: after a failover, each pending submit read every task to find its own, and the master did the same.
+#[tokio::test]
+async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let other = cluster.tasks().await?;
+    fill_backlog(&other, 10_000).await?;
+    let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    completed(&other.submit_raw("echo", "").await?).await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let tasks = cluster.tasks_on(&client);
+    let requests = || proxy.total_requests() + master.proxy.total_requests();
+    for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
+        cluster.wait_for_children("receipts", 0).await?;
+        let before = requests();
+        proxy.inject_partition(fault);
+        let outage = async {
+            wait_for_fault(&proxy).await?;
+            master.proxy.cut();
+            // Other clients keep submitting during the outage.
+            fill_backlog(&other, 500).await?;
+            proxy.heal();
+            TestResult::Ok(())
+        };
+        let submits = (0..64).map(|number| tasks.submit_raw("idle", format!("{round}-{number}")).into_future());
+        let (handles, outage) = tokio::join!(soon("the submits return", try_join_all(submits)), outage);
+        outage?;
+        // The master has caught up once it has assigned a new task.
+        completed(&other.submit_raw("echo", "").await?).await?;
+        assert!(requests() - before < 100, "{} requests after {fault:?}", requests() - before);
+        for (number, handle) in handles??.iter().enumerate() {
+            let (data, _) = client.get_data(&cluster.path(&format!("tasks/{}", handle.name()))).await?;
+            assert!(data.ends_with(format!("idle {round}-{number}").as_bytes()), "{data:?}");
+        }
+        assert_eq!(cluster.children("tasks").await?.len(), 10_000 + 564 * (round + 1));
+    }
+    Ok(())
+}
+
+/// Like the test above, but the leading server is killed while the reply to the submits is outstanding.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_crash_during_pending_submits_costs_few_requests() -> TestResult {
+    let mut service = TestService::ensemble(3).await?;
+    let ((client, proxy), (cluster_client, cluster_proxy)) =
+        (service.client_with_proxy().await?, service.client_with_proxy().await?);
+    let tasks = TaskClient::new().on(&client);
+    let master = tokio::spawn(Master::new().on(&cluster_client).run());
+    let worker = tokio::spawn(Worker::new().on(&cluster_client).handle_raw("echo", async |input, _| Ok(input)).run());
+    fill_backlog(&tasks, 10_000).await?;
+    // The master has caught up once it has assigned a new task.
+    soon("a task completes", tasks.submit_raw("echo", "").await?.result()).await??;
+    let requests = || proxy.total_requests() + cluster_proxy.total_requests();
+    let before = requests();
+
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    let failover = async {
+        wait_for_fault(&proxy).await?;
+        let ensemble = service.members_mut().ok_or("no ensemble")?;
+        let leader = ensemble.leader().await;
+        ensemble.kill(leader).await;
+        soon("a new leader is elected", ensemble.leader()).await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let submits = (0..64).map(|_| tasks.submit_raw("idle", "").into_future());
+    let (handles, failover) = tokio::join!(soon("the submits return", try_join_all(submits)), failover);
+    failover?;
+    assert_eq!(handles??.len(), 64);
+    soon("a task completes", tasks.submit_raw("echo", "").await?.result()).await??;
+    assert!(requests() - before < 1000, "{} requests", requests() - before);
+    assert_eq!(client.exists("/tasks").await?.map(|stat| stat.num_children), Some(10_064));
+    master.abort();
+    worker.abort();
+    Ok(())
+}
+
+/// Regression test: the master listed all tasks on every change, so the cost of a task grew with the backlog.
+#[tokio::test]
+async fn cost_per_task_does_not_grow_with_the_backlog() -> TestResult {
+    for count in [500, 5000] {
+        // The paths are short, because every event and most replies contain one.
+        let mut cluster = TaskCluster::start().await?;
+        cluster.root = format!("/{}", &cluster.root[6..12]);
+        let mut master = cluster.master("m1").await?;
+        master.elected().await?;
+        let (client, proxy) = cluster.service.client_with_proxy().await?;
+        let results = cluster.tasks_on(&client).submit_all_raw("echo", std::iter::repeat_n("", count)).await?;
+        let mut workers = Vec::new();
+        for name in ["w1", "w2", "w3", "w4"] {
+            workers.push(cluster.worker_with(|worker| worker.name(name).concurrency(64)).await?);
+        }
+        let indices = results.map(|(index, output)| output.map(|_| index)).try_collect::<BTreeSet<_>>();
+        assert_eq!(soon("all results arrive", indices).await??.len(), count);
+        let proxies = || workers.iter().map(|worker| &worker.proxy).chain([&master.proxy, &proxy]);
+        let requests: usize = proxies().map(FaultProxy::total_requests).sum();
+        let bytes: usize = proxies().map(FaultProxy::reply_bytes).sum();
+        println!("{count} tasks: {requests} requests, {bytes} bytes of replies");
+        assert!(requests <= 2 * count && bytes <= 2000 * count, "{requests} requests and {bytes} bytes for {count}");
+        assert_eq!(master.proxy.request_count(OpCode::Sync), 1, "the master listed the tasks again");
+        assert!(cluster.children("tasks").await?.is_empty() && cluster.children("receipts").await?.is_empty());
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_client_receives_nothing_about_other_tasks() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master("m1").await?;
+    let _worker = cluster.worker_with(|worker| worker.concurrency(64)).await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let handle = cluster.tasks_on(&client).submit_raw("square", "2").await?;
+    let traffic = async {
+        let results = cluster.tasks().await?.submit_all_raw("echo", std::iter::repeat_n("", 300)).await?;
+        soon("the other tasks finish", results.count()).await?;
+        cluster.allow_completions(1);
+        TestResult::Ok(())
+    };
+    tokio::try_join!(completed(&handle), traffic)?;
+    assert!(proxy.reply_bytes() < 4000, "{} bytes", proxy.reply_bytes());
+    Ok(())
+}
+
+/// Regression test: awaited handles failed when the session expired.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let client = cluster.service.client().await?;
+    let tasks = cluster.tasks_on(&client);
+    let bound = cluster.tasks_on(&client.bind_session());
+    let (handle, results) = (tasks.submit_raw("echo", "1").await?, tasks.submit_all_raw("echo", ["2", "3"]).await?);
+    let watched = tasks.submit_raw("echo", "4").await?;
+    let expire = async {
+        expire_and_wait(&cluster.service, &client).await?;
+        TestResult::Ok((cluster.master("m1").await?, cluster.worker("w1").await?))
+    };
+    let waits =
+        async { tokio::join!(handle.result(), results.collect::<Vec<_>>(), watched.status().try_collect::<Vec<_>>()) };
+    let (waits, processes) = tokio::join!(soon("the results arrive", waits), expire);
+    let ((result, results, statuses), _processes) = (waits?, processes?);
+    assert_eq!(result?, "1");
+    assert_eq!(results.iter().filter(|(_, output)| output.is_ok()).count(), 2);
+    assert!(matches!(statuses?.last(), Some(TaskStatus::Done { .. })));
+    assert!(matches!(bound.submit_raw("echo", "").await, Err(Error::SessionExpired)));
+    let pending = tasks.submit_raw("idle", "").await?;
+    let (result, closed) = tokio::join!(soon("the wait ends", pending.result()), client.close());
+    assert!(closed.is_ok() && result?.is_err_and(|error| error.is_session_over()));
+    assert!(tasks.submit_raw("echo", "").await.is_err_and(|error| error.is_session_over()));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_arrive_in_completion_order_and_survive_a_dropped_stream() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let mut names = vec![tasks.submit_raw("square", "3").await?.name().to_owned()];
+    let echoes = tasks.submit_all_raw("echo", ["a", "b", "c"]).await?;
+    names.extend((0..3).filter_map(|index| echoes.name(index)).map(str::to_owned));
+    let _master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.concurrency(2)).await?;
+    for _ in 0..3 {
+        worker.committed().await?;
+    }
+    let mut results = tasks.attach_all_raw(names.clone()).await?;
+    let (index, _) = soon("a result arrives", results.next()).await?.ok_or("the stream ended")?;
+    assert_ne!(index, 0, "the first task is still running");
+    drop(results);
+    names.remove(index);
+    cluster.allow_completions(1);
+    let rest = cluster.tasks().await?.attach_all_raw(names).await?.map(|(_, output)| output);
+    assert_eq!(soon("the other results arrive", rest.try_collect::<Vec<_>>()).await??.len(), 3);
+    cluster.wait_for_children("tasks", 0).await.map(drop)
 }

@@ -170,3 +170,44 @@ async fn each_layout_is_recognised_on_a_server() {
     assert!(output.contains("/none"), "{output}");
     fixture.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_state_of_a_task_is_shown() {
+    let mut fixture = ShellFixture::new().await;
+    let znodes = [
+        ("", ""),
+        ("/workers", ""),
+        ("/workers/w1", "slots=0 draining=true"),
+        ("/tasks", ""),
+        ("/tasks/t1", "priority=5 failures=1 error=a+b%2Bc&d=e resize 1"),
+        ("/tasks/t2", "delay_ms=36000000 resize 2"),
+        ("/tasks/t3", "deaths=2 isolate=true resize 3"),
+        ("/tasks/t4", "resize a=4"),
+        ("/tasks/t4/status", "attempts=3 failed w1 no such file"),
+        ("/tasks/t5", "resize 5"),
+        ("/tasks/t5/status", "cancelled"),
+        ("/assign", ""),
+        ("/assign/w1", ""),
+        ("/assign/w1/t1", "progress=0.25"),
+        ("/dead", ""),
+        ("/dead/t4", "failures=3 error=no+such+file resize a=4"),
+    ];
+    for (path, data) in znodes {
+        fixture.client.create(&format!("/mw{path}"), data, CreateMode::Persistent).await.unwrap();
+    }
+    let expected = [
+        ("draining workers/w1", r#""slots=0 draining=true""#),
+        ("taken  assign/w1/t1", r#""resize 1"  (25 % done, priority 5, attempt 2, last error: a b+c&d=e)"#),
+        ("dead   dead/t4", r#""resize a=4"  (3 attempts, last error: no such file)"#),
+        ("delayed tasks/t2", " h)"),
+        ("retrying tasks/t3", r#""resize 3"  (attempt 3, isolated)"#),
+        ("failed tasks/t4", r#""resize a=4"  (on w1, 3 attempts, error: no such file)"#),
+        ("cancelled tasks/t5", r#""resize 5""#),
+    ];
+    let output = fixture.run("recipes /mw").await;
+    assert_eq!(output.lines().count(), 1 + expected.len(), "{output}");
+    for (line, (start, end)) in output.lines().skip(1).zip(expected) {
+        assert!(line.trim_start().starts_with(start) && line.ends_with(end), "{line}");
+    }
+    fixture.shutdown().await;
+}

@@ -154,6 +154,12 @@ impl ServerBuilder {
         self
     }
 
+    /// Sets `jute.maxbuffer`: the server closes a connection that sends a larger request. Defaults to 1 MiB − 1.
+    pub fn max_request_bytes(mut self, limit: usize) -> Self {
+        self.config.jute_maxbuffer = limit;
+        self
+    }
+
     /// Enables TTL znodes (`extendedTypesEnabled`). Off by default, as in ZooKeeper.
     pub fn extended_types_enabled(mut self, enabled: bool) -> Self {
         self.config.extended_types_enabled = enabled;

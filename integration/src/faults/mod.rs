@@ -5,3 +5,4 @@ pub mod rolling;
 pub mod soak;
 pub mod storm;
 pub mod stress;
+pub mod tasks;

@@ -25,12 +25,14 @@ pub struct RecipeActor {
     pub number: usize,
     /// The number of actors that take part in the settle phase.
     pub actors: usize,
-    /// The client of the current session. The runner replaces it when the session ends.
+    /// An unbound handle, so that recipes continue after a session expiry.
     pub client: Client,
     /// The history that this actor records in.
     pub journal: HistoryRecorder,
     /// True in the settle phase, which follows the faults. [`RecipeActor::maybe_cancel`] then never cancels.
     pub is_settling: bool,
+    /// The session in which the current step began, if the runner calls [`RecipeActor::begin_step`].
+    step_session: Option<Client>,
     rng: Mutex<fastrand::Rng>,
     stash: Mutex<Vec<Box<dyn Any + Send>>>,
 }
@@ -49,9 +51,19 @@ impl RecipeActor {
             client,
             journal,
             is_settling: false,
+            step_session: None,
             rng: Mutex::new(rng),
             stash: Mutex::default(),
         }
+    }
+
+    /// Records the session in which the next step begins, because its end explains an indeterminate write.
+    ///
+    /// # Errors
+    /// Fails if the client has ended.
+    pub fn begin_step(&mut self) -> Result<(), Error> {
+        self.step_session = Some(self.client.current_session()?);
+        Ok(())
     }
 
     /// Returns the name under which this actor joins groups and elections.
@@ -166,10 +178,11 @@ impl RecipeActor {
     /// Classifies the error of a write as a `ScenarioFailure`. In the simulation, which checks every write against the
     /// transaction log, an indeterminate outcome in a live session and a conflict are also tolerated.
     pub fn classify_write_error(&self, error: Error) -> ScenarioFailure {
+        let session = self.step_session.as_ref().unwrap_or(&self.client);
         match error {
             Error::Timeout { .. } => ScenarioFailure::Unknown(error.to_string()),
             // The error's source can be the connection loss that preceded the end of the session.
-            Error::Indeterminate { .. } if self.journal.is_simulated() || self.client.has_ended() => {
+            Error::Indeterminate { .. } if self.journal.is_simulated() || session.has_ended() => {
                 ScenarioFailure::Unknown(error.to_string())
             }
             Error::Conflict { .. } if self.journal.is_simulated() => ScenarioFailure::Aborted(error.to_string()),

@@ -23,7 +23,11 @@ impl From<Error> for ScenarioFailure {
     fn from(error: Error) -> Self {
         let text = error.to_string();
         match error {
-            Error::SessionExpired | Error::Lost { .. } | Error::Timeout { .. } => ScenarioFailure::Aborted(text),
+            Error::SessionExpired
+            | Error::Lost { .. }
+            | Error::Timeout { .. }
+            | Error::TaskNotFound { .. }
+            | Error::DeadLetterNotFound { .. } => ScenarioFailure::Aborted(text),
             Error::Client(error) if error.is_retryable() || error.is_session_expired() || error.is_timeout() => {
                 ScenarioFailure::Aborted(text)
             }

@@ -8,6 +8,7 @@ use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
+use crate::session::outage::OutageLimit;
 
 /// A barrier that blocks waiting processes until it is lifted. See [the module](crate::barrier) for its guarantees.
 ///
@@ -125,12 +126,17 @@ impl BarrierHandle {
     /// Lifts the barrier, regardless of which process raised it. Returns `true` if the barrier was up.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server rejects the request.
+    /// - [`Error::Client`] if the server rejects the request.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout. The barrier may have been lifted.
     ///
     /// # Cancel safety
     /// If the future is dropped, the barrier may or may not have been lifted.
     pub async fn lift(&self) -> Result<bool, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
+        OutageLimit::new(&client).apply(&self.path, self.delete_once(client.clone())).await
+    }
+
+    async fn delete_once(&self, client: Client) -> Result<bool, Error> {
         let Some(czxid) = self.current_czxid(&client).await? else { return Ok(false) };
         let mut may_be_lifted = false;
         loop {

@@ -179,15 +179,43 @@ pub enum Error {
         #[source]
         source: client::Error,
     },
-    /// A task's handler failed. The task counts as finished and will not run again.
-    #[error("{task} failed on {worker}: {message}")]
+    /// A task failed permanently or used all its attempts. It is in the dead letters.
+    #[error("{task} failed on {worker} in attempt {attempts}: {message}")]
     TaskFailed {
         /// The name of the task.
         task: String,
-        /// The worker whose handler failed.
+        /// The worker of the last attempt.
         worker: String,
-        /// The handler's error message.
+        /// The number of attempts, including attempts whose worker died.
+        attempts: u32,
+        /// The error message of the last attempt.
         message: String,
+    },
+    /// A task was cancelled before it had a result.
+    #[error("{task} was cancelled")]
+    TaskCancelled {
+        /// The name of the task.
+        task: String,
+    },
+    /// A task does not exist. It was collected through another handle, its outcome has expired, or the name is wrong.
+    #[error("{task} does not exist; it was collected through another handle, or its result_ttl has elapsed")]
+    TaskNotFound {
+        /// The name of the task.
+        task: String,
+    },
+    /// A task has no dead letter. Nothing was requeued.
+    #[error("{task} has no dead letter; it has not failed, or its dead letter was requeued, deleted or has expired")]
+    DeadLetterNotFound {
+        /// The name of the task.
+        task: String,
+    },
+    /// A task's input does not fit into a request. The task was not submitted.
+    #[error("a task of {bytes} bytes is too large: {limit}; store the input elsewhere and submit a reference to it")]
+    TaskTooLarge {
+        /// The size of the task's record in bytes.
+        bytes: usize,
+        /// A description of the limit that was exceeded.
+        limit: String,
     },
 }
 

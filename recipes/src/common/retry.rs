@@ -32,6 +32,13 @@ impl Backoff {
         self.next == RETRY_DELAY
     }
 
+    /// Returns the current delay and doubles the next one, for a caller that has its own timer.
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = self.next;
+        self.next = (delay * 2).min(MAX_BACKOFF);
+        delay
+    }
+
     pub(crate) async fn pause(&mut self) {
         tokio::time::sleep(self.next).await;
         self.next = (self.next * 2).min(MAX_BACKOFF);

@@ -75,13 +75,20 @@ pub struct FencedMulti {
     writes: MultiBuilder,
     /// The guard's znode paths, for error messages.
     path: String,
+    /// A znode that must also have this version. The check comes last, so it does not shift the caller's indices.
+    version_check: Option<(String, i32)>,
 }
 
 impl FencedMulti {
     /// Starts a multi that is applied only if all znodes in `held` exist.
     pub(crate) fn new<'a>(client: &Client, held: impl IntoIterator<Item = &'a str>) -> Self {
         let held: Vec<&str> = held.into_iter().collect();
-        FencedMulti { path: held.join(", "), writes: client.multi_while(held) }
+        FencedMulti { path: held.join(", "), writes: client.multi_while(held), version_check: None }
+    }
+
+    /// Makes the hold also depend on the version of the znode at `path`.
+    pub(crate) fn while_version(self, path: String, version: i32) -> Self {
+        FencedMulti { version_check: Some((path, version)), ..self }
     }
 
     /// Requires that the znode exists and has the given version. See [`MultiBuilder::check`].
@@ -115,15 +122,27 @@ impl FencedMulti {
     /// # Cancel safety
     /// The batch is sent when this method is called. If the future is dropped, it may or may not be applied.
     pub fn commit(self) -> impl Future<Output = Result<Vec<MultiOutcome>, Error>> + Send + use<> {
-        let (sent, path) = (self.writes.commit(), self.path);
+        let FencedMulti { mut writes, path, version_check } = self;
+        if let Some((checked, version)) = &version_check {
+            writes = writes.check(checked, *version);
+        }
+        let sent = writes.commit();
         async move {
-            sent.await.map_err(|error| match error.code() {
+            let checked = version_check.as_ref().map(|(checked, _)| checked.as_str());
+            let mut outcomes = sent.await.map_err(|error| match error.code() {
+                Some(ErrorCode::NoNode | ErrorCode::BadVersion) if checked.is_some() && error.path() == checked => {
+                    Error::lost(path, LossReason::NodeDeleted)
+                }
                 Some(ErrorCode::NoNode) if error.multi_failure().is_none() => {
                     Error::lost(error.path().unwrap_or(&path), LossReason::NodeDeleted)
                 }
                 _ if error.is_closed() => Error::lost(path, LossReason::SessionClosed),
                 _ => error.into(),
-            })
+            })?;
+            if checked.is_some() {
+                outcomes.pop();
+            }
+            Ok(outcomes)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Events that masters and workers emit for logging, tests and demos. Correctness does not depend on them.
+//! Events that masters and workers emit for readiness checks, tests and demos. Correctness does not depend on them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 /// An event emitted by a [`Master`](super::Master).
 ///
 /// ```
-/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::master_worker::{Master, MasterEvent};
 /// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
-/// let master = tokio::spawn(Master::new().on(&client).on_event(move |event| drop(sender.send(event))).run());
+/// let master = tokio::spawn(Master::new().on_event(move |event| drop(sender.send(event))).run());
 /// assert!(matches!(events.recv().await, Some(MasterEvent::Elected { .. })));
 /// # master.abort();
 /// # Ok(()) });
@@ -22,7 +22,7 @@ pub enum MasterEvent {
         /// The master's epoch, which increases with every election.
         epoch: i32,
     },
-    /// This process is no longer the active master. It rejoins the election, in a new session if the old one expired.
+    /// This process is no longer the active master. Unless it is shutting down, it rejoins the election.
     Deposed,
     /// A worker registered.
     WorkerJoined {
@@ -36,34 +36,17 @@ pub enum MasterEvent {
         /// The number of tasks that were still assigned to the worker.
         orphans: usize,
     },
-    /// A task was assigned to a worker.
-    Assigned {
-        /// The task's name.
-        task: String,
-        /// The worker's name.
-        worker: String,
-    },
-    /// A task was moved from a dead worker to a live one.
-    Reassigned {
-        /// The task's name.
-        task: String,
-        /// The name of the previous worker.
-        from: String,
-        /// The name of the new worker.
-        to: String,
-    },
 }
 
 /// An event emitted by a [`Worker`](super::Worker).
 ///
 /// ```
-/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::master_worker::{Worker, WorkerEvent};
 /// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
-/// let worker = Worker::new().on(&client).name("worker1").on_event(move |event| drop(sender.send(event)));
-/// let running = tokio::spawn(worker.run());
+/// let worker = tokio::spawn(Worker::new().on_event(move |event| drop(sender.send(event))).run());
 /// assert_eq!(events.recv().await, Some(WorkerEvent::Registered));
-/// # running.abort();
+/// # worker.abort();
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,35 +55,16 @@ pub enum WorkerEvent {
     /// The worker registered and can now receive tasks.
     Registered,
     /// The worker is no longer registered and has cancelled its running tasks. Unless it is shutting down, it registers
-    /// again, in a new session if the old one expired.
+    /// again.
     Unregistered,
-    /// The worker started a task.
-    Started {
-        /// The task's name.
-        task: String,
-        /// The task's kind.
-        kind: String,
-    },
-    /// The worker's result was stored as the task's final result.
+    /// A server confirmed that this worker wrote the task's outcome.
     Committed {
         /// The task's name.
         task: String,
-        /// Whether the handler failed. A failure is also a final result.
-        failed: bool,
     },
-    /// The worker's result was discarded because the task was no longer assigned to it.
-    Rejected {
-        /// The task's name.
-        task: String,
-    },
-    /// It is unknown which worker's result was stored: the reply to the write was lost, and the client has already
-    /// collected the task.
-    Uncertain {
-        /// The task's name.
-        task: String,
-    },
-    /// The worker cancelled a running task because its assignment was removed.
-    Abandoned {
+    /// The worker dropped a task, with its running handler or its unconfirmed result, because the task was cancelled or
+    /// is no longer assigned to it. After a lost reply, the cause can be that the worker's own write was applied.
+    Dropped {
         /// The task's name.
         task: String,
     },

@@ -1,115 +1,170 @@
-//! The master-worker pattern: clients submit tasks, an elected master assigns them, and workers execute them.
+//! A job system: clients submit tasks, an elected master assigns them, and workers execute them.
 //!
 //! ```
-//! use bytes::Bytes;
-//! use menagerie_recipes::codec::Text;
-//! use menagerie_recipes::master_worker::{Handler, Master, AssignedTask, TaskClient, TaskFailure, Worker};
+//! use std::time::Duration;
+//! use menagerie_recipes::master_worker::{Master, TaskClient, TaskKind, Worker};
+//! use serde::{Deserialize, Serialize};
 //!
-//! struct SquareHandler;
+//! #[derive(Serialize, Deserialize)]
+//! struct Resize { url: String }
+//! impl TaskKind for Resize { const NAME: &str = "resize"; type Output = Vec<u8>; }
+//! # async fn resize(url: &str) -> Result<Vec<u8>, Box<dyn std::error::Error>> { Ok(url.into()) }
 //!
-//! #[async_trait::async_trait]
-//! impl Handler for SquareHandler {
-//!     async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
-//!         let number: i64 = task.decode(&Text)?.parse()?;
-//!         Ok((number * number).to_string().into())
-//!     }
-//! }
-//!
-//! # menagerie_recipes::testing::doc_example(async |client| {
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! // The master, the worker and the client normally run in separate processes.
-//! let master = tokio::spawn(Master::new().on(&client).run());
-//! let worker = tokio::spawn(Worker::new().on(&client).name("worker1").handler("square", SquareHandler).run());
+//! tokio::spawn(Master::new().run());
+//! let worker = Worker::new().handle(async |job: Resize, ctx| {
+//!     ctx.progress(0.5);
+//!     Ok(resize(&job.url).await?)
+//! });
+//! tokio::spawn(worker.run());
 //!
-//! let task = TaskClient::new().on(&client).submit("square", "12").await?;
-//! assert_eq!(task.await?.output, "144");
-//! # master.abort();
-//! # worker.abort();
+//! let job = Resize { url: "cat.png".into() };
+//! let task = TaskClient::new().submit(job).timeout(Duration::from_secs(30)).max_attempts(3).await?;
+//! let thumbnail = task.result().await?;
+//! # assert_eq!(thumbnail, b"cat.png");
 //! # Ok(()) });
 //! ```
 //!
+//! [`Submit`] lists the options of a task, [`TaskClient::submit_all`] submits many, and [`Worker::run_until`] shuts a
+//! worker down gracefully. The recipe needs Menagerie or ZooKeeper 3.6 or later.
+//!
 //! # Guarantees
 //!
-//! Each task gets exactly one result, regardless of which processes die and when. A worker that returns late cannot
-//! overwrite the result. However, a task can be *started* more than once, because it must be restarted if its worker
-//! dies.
+//! Each task gets exactly one outcome (*done*, *failed* or *cancelled*), regardless of which processes die and when. A
+//! lost reply never duplicates a task or an outcome. Masters, workers, handles and streams continue after a session
+//! expiry.
 //!
-//! # Failure handling
+//! A handler can *run* more than once, even with `max_attempts(1)`, because a worker may die before it stores the
+//! result. Make side effects idempotent, or protect them with [`TaskContext::fenced`] for znodes and
+//! [`TaskContext::token`] for external systems.
 //!
-//! - If the master dies, another one takes over. All of the master's state is in znodes.
-//! - If a worker dies, its tasks are reassigned once its session expires.
-//! - A running master or worker whose session expires continues in a new session.
-//! - A lost reply never creates a duplicate task or a duplicate result.
+//! # Attempts
 //!
-//! # Fencing
+//! An error, a panic or a timeout is a *failure*, and the task is retried after a [backoff](Submit::backoff). After
+//! [`max_attempts`](Submit::max_attempts) failures, or one [permanent](crate::HandlerError::permanent) failure, its
+//! outcome is *failed* and a copy goes to the [dead letters](DeadLetter). An input that cannot be decoded and an output
+//! that is too large are permanent failures.
 //!
-//! A deposed master cannot change anything, and a worker cannot write the result of a task that has been reassigned. To
-//! protect the side effects of a [`Handler`], use [`AssignedTask::fenced`] for znodes and [`AssignedTask::token`] for
-//! external systems.
+//! A worker dies when its registration ends while it has tasks. Any of them may be a *poison task* that crashed the
+//! process, so the master tells them apart:
 //!
-//! # Cancel safety
+//! - If the worker had several tasks, each becomes a *suspect*. The death is not a failure. Suspects fill at most half
+//!   of another worker's slots.
+//! - After a second death, or before its last permitted attempt, a suspect is *isolated*: it runs alone on a worker.
+//!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
+//!   seconds, the task runs beside the tasks that remain there.
+//! - The death is a failure if the worker had only this task, or if the task has already shared four deaths.
 //!
-//! - Dropping the future of [`Master::run`] resigns and removes the master's watches.
-//! - Dropping the future of [`Worker::run`] cancels the running tasks, unregisters and removes the worker's watches.
-//! - Dropping a [`TaskHandle`] does not cancel its task.
-//! - If the future of [`TaskClient::submit`] is dropped, the task may or may not be submitted.
+//! A poison task therefore kills at most `max_attempts + 2` workers, or `max_attempts + 4` if no worker becomes idle
+//! for it. The tasks beside it lose no attempt.
 //!
-//! # Protocol
+//! # Observability
 //!
-//! Each step is one transaction that checks its own preconditions:
+//! A submit opens the `tracing` span `task.submit` under the current span, and each attempt runs in a span `task.run`.
+//! Both have the same `link` field. Within one process, `task.run` also *follows from* `task.submit`, which stays open
+//! until its handle is dropped. To continue a distributed trace, use [`Submit::trace_context`].
 //!
-//! | Step | Actor | Checks | Changes |
-//! | --- | --- | --- | --- |
-//! | submit | client | a GUID in the task's data, if the reply was lost | creates the task |
-//! | assign | master | `/master`, the version of `/assign`, the task, the worker | creates the assignment |
-//! | finish | worker | its assignment | creates the status, deletes the assignment |
-//! | reassign | master | same as assign | deletes the old assignment, creates the new one |
-//! | collect | client | nothing | deletes the status and the task |
-//!
-//! The version of `/assign` increases with each election and serves as the master's epoch.
+//! The master reports the metrics `task_backlog` and `task_age_seconds`, and workers report `task_duration_seconds` and
+//! `task_attempts`. The book's "Recipe metrics" section describes them. The master logs a warning if tasks have waited
+//! for ten seconds while no worker handles their kind.
 //!
 //! # Znode layout
 //!
-//! The layout is specific to this crate:
+//! The layout is specific to this crate. All paths are below the cluster's root.
 //!
 //! ```text
-//! /master                           ephemeral: the active master
-//! /workers/<name>                   ephemeral: a registered worker
-//! /tasks/task-0000000000            persistent, sequential: a submitted task
-//! /tasks/task-0000000000/status     persistent: the task's result
-//! /assign/<worker>/task-0000000000  persistent: an assignment
+//! /master                           ephemeral    the active master's name
+//! /workers/<worker>                 ephemeral    a worker record
+//! /tasks/task-0000000000            sequential   a task record
+//! /tasks/task-<kind>@<key>          persistent   a task record, for a task with an idempotency key
+//! /tasks/<task>/status              persistent   a status record; a task must have no other child
+//! /assign/<worker>                  persistent   a worker's inbox
+//! /assign/<worker>/<task>           persistent   an assignment: `progress=0.25`, or any other data
+//! /dead/<task>                      persistent   a dead letter: the task record after its last attempt
+//! /receipts/<guid>                  persistent   short-lived proof that a submit was applied
 //! ```
 //!
-//! # Test coverage
+//! The version of `/assign` is the master's epoch. The data of `/dead` and `/receipts` is the highest czxid that has
+//! expired there. Shortly before the sequence counter of `/tasks` reaches 2³¹, submitters start to choose 24-digit
+//! numbers themselves. In a key, a space is written as `+`, and any byte other than a letter, a digit or one of `-_.:`
+//! as `%` and two hex digits. The data of `/master` and of a worker record may end with a line that holds a GUID.
 //!
-//! Tested with lost replies, and with masters and workers that die or lose their sessions, including both at once.
+//! # Records
+//!
+//! Records are words that are separated by single spaces, and can be typed in the shell. The last part of a task or a
+//! status is the rest of the data, and may be empty or binary. For a [`TaskKind`] it is JSON.
+//!
+//! ```text
+//! task     [FIELD=VALUE ...] KIND INPUT             priority=5 resize {"url":"cat.png"}
+//! status   [attempts=N] done WORKER OUTPUT          done worker1 [64,64]
+//!          [attempts=N] failed WORKER MESSAGE       attempts=3 failed worker1 no such file
+//!          cancelled
+//! worker   [slots=N] [kinds=A,B] [draining=true]    slots=2 kinds=resize,rotate
+//! ```
+//!
+//! `attempts` defaults to 1. A worker defaults to one slot and any kind. Its `slots` include its prefetch, and are 0
+//! while it drains. A task with an unknown or invalid field fails permanently. The fields of a task are:
+//!
+//! | Field | Default | Meaning |
+//! | --- | --- | --- |
+//! | `priority` | 0 | higher runs first |
+//! | `delay_ms` | 0 | the task may start this long after the znode's `mtime`; a retry sets it to the backoff |
+//! | `timeout_ms` | none | the limit for one attempt |
+//! | `max_attempts` | 3 | the limit on `failures` |
+//! | `backoff_ms`, `max_backoff_ms` | 1000, 300000 | the first and the longest backoff |
+//! | `result_ttl_ms` | the master's | the task is deleted this long after the `ctime` of its status |
+//! | `link`, `trace` | none | the number of the submitter's span, and its trace context |
+//! | `failures` | 0 | the attempts that count against `max_attempts` |
+//! | `deaths` | 0 | the worker deaths that do not count; the next attempt is `failures + deaths + 1` |
+//! | `isolate` | `false` | whether the next attempt runs alone |
+//! | `worker`, `error` | none | the worker and the error of the last failure or death |
+//!
+//! In `trace`, `worker` and `error`, a space is written as `+`, and `+`, `%` and control characters as `%` and two hex
+//! digits for each byte.
+//!
+//! # Protocol
+//!
+//! Each step is atomic and checks its own preconditions. One multi carries the steps for up to 256 tasks.
+//!
+//! | Step | Actor | Checks | Changes |
+//! | --- | --- | --- | --- |
+//! | submit | client | | creates the task and a receipt |
+//! | assign | master | its epoch, the versions of the worker and the task | creates the assignment |
+//! | finish | worker | the task's version | creates the status, deletes the assignment, and creates the dead letter of a failed task |
+//! | retry, hand back | worker | the task's version | rewrites the task, deletes the assignment |
+//! | recover | master | its epoch, the task's version | like retry, or like finish if no attempt is left |
+//! | cancel | client | | creates the status; the master then deletes any assignment |
+//! | collect, expire | client, master | the master's epoch | deletes the status and the task |
+//! | requeue | client | | like submit, and deletes the dead letter |
+//!
+//! The first status wins, and a task that has ever had a child never runs again. Every assignment that ends without a
+//! status increases the task's version, so a late write fails even if the task has returned to the same worker. An
+//! assignment that is older than its worker's registration belongs to a dead worker, and only the master handles it.
+//!
+//! After a lost reply, a submitter creates the same receipt again. Success means that the multi was not applied and no
+//! longer can be. Otherwise the receipt's czxid identifies the tasks, which are next to a sequence number that the
+//! submitter read just before. The submitter deletes the receipt with its next write or after a second. The master
+//! deletes the receipts of dead submitters after its [`result_ttl`](Master::result_ttl).
+//!
+//! The master follows `/tasks`, `/workers` and `/assign` with recursive watches, and needs permission to read them. It
+//! lists them only after an election or missed events, and then reads only the tasks that are assigned or new to it.
 
-mod client;
+mod batch;
 mod event;
-mod executor;
-mod handle;
-mod handler;
+#[cfg(feature = "json")]
+mod kind;
 mod master;
 mod paths;
 mod record;
-mod scheduler;
-mod status;
-mod strategy;
-mod view;
+mod span;
+mod submitter;
+mod transition;
 mod worker;
 
-pub use client::TaskClient;
 pub use event::{MasterEvent, WorkerEvent};
-pub use handle::{CompletedTask, TaskHandle};
-pub use handler::{AssignedTask, Handler, TaskFailure};
+#[cfg(feature = "json")]
+pub use kind::TaskKind;
 pub use master::Master;
-pub use status::TaskStatus;
-pub use strategy::{AssignmentStrategy, CandidateWorker, LeastLoadedStrategy, RoundRobinStrategy};
-pub use worker::Worker;
-
-/// Returns the host name, or `localhost` if it is unknown. This is the default name of masters and workers.
-fn host_name() -> String {
-    #[expect(clippy::disallowed_methods, reason = "reads from procfs, which does no disk I/O")]
-    let found = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let found = found.or_else(|| std::env::var("HOSTNAME").ok()).or_else(|| std::env::var("COMPUTERNAME").ok());
-    found.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).unwrap_or_else(|| "localhost".to_owned())
-}
+pub use submitter::{CompletedTask, DeadLetter, Submit, SubmitAll, TaskClient, TaskHandle, TaskResults, TaskStatus};
+pub use worker::{TaskContext, Worker};

@@ -1,82 +1,84 @@
 //! The znode paths of a master-worker cluster.
 
+use std::sync::Arc;
+
 use menagerie_core::client::{self, Client};
 use menagerie_core::wire::path::join;
 
-use crate::common::error::Error;
+use crate::common::retry::RETRY_DELAY;
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::session::ambient;
 
-/// Returns the client to use and the paths of the cluster at `root`. Fails if `root` is not a valid path.
-pub(super) async fn resolve(given: Option<Client>, root: &str) -> Result<(Client, ClusterPaths), Error> {
-    let client = ambient::resolve(given, root).await?;
-    Ok((client, ClusterPaths { root: root.to_owned() }))
-}
+/// The name prefix of task znodes.
+pub(super) const TASK_PREFIX: &str = "task-";
+
+/// The name of the child that holds a task's outcome.
+pub(super) const STATUS: &str = "status";
 
 /// The znode paths of one cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct ClusterPaths {
-    root: String,
+    pub(super) master: String,
+    pub(super) workers: String,
+    pub(super) tasks: String,
+    pub(super) assign: String,
+    pub(super) dead: String,
+    pub(super) receipts: String,
 }
 
 impl ClusterPaths {
-    pub(super) fn master(&self) -> String {
-        join(&self.root, "master")
-    }
-
-    pub(super) fn workers(&self) -> String {
-        join(&self.root, "workers")
+    pub(super) fn new(root: &str) -> Arc<Self> {
+        let [master, workers, tasks, assign, dead, receipts] =
+            ["master", "workers", "tasks", "assign", "dead", "receipts"].map(|name| join(root, name));
+        Arc::new(ClusterPaths { master, workers, tasks, assign, dead, receipts })
     }
 
     pub(super) fn worker(&self, worker: &str) -> String {
-        join(&self.workers(), worker)
-    }
-
-    pub(super) fn tasks(&self) -> String {
-        join(&self.root, "tasks")
+        [&self.workers, "/", worker].concat()
     }
 
     pub(super) fn task(&self, task: &str) -> String {
-        join(&self.tasks(), task)
+        [&self.tasks, "/", task].concat()
     }
 
     pub(super) fn status(&self, task: &str) -> String {
-        join(&self.task(task), "status")
+        [&self.tasks, "/", task, "/", STATUS].concat()
     }
 
-    pub(super) fn assign(&self) -> String {
-        join(&self.root, "assign")
-    }
-
-    /// Returns the path of the worker's assignment directory, which has one child per assigned task.
-    pub(super) fn assignment_dir(&self, worker: &str) -> String {
-        join(&self.assign(), worker)
+    /// Returns the path of the worker's inbox, which has one child per assigned task.
+    pub(super) fn inbox(&self, worker: &str) -> String {
+        [&self.assign, "/", worker].concat()
     }
 
     pub(super) fn assignment(&self, worker: &str, task: &str) -> String {
-        join(&self.assignment_dir(worker), task)
+        [&self.assign, "/", worker, "/", task].concat()
     }
 
-    /// Creates `/tasks`, `/workers` and `/assign` if they are missing.
+    pub(super) fn dead_letter(&self, task: &str) -> String {
+        [&self.dead, "/", task].concat()
+    }
+
+    /// Creates the cluster's directories if they are missing.
     ///
     /// They are persistent, because recreating `/tasks` would restart its sequence numbers.
     pub(super) async fn ensure(&self, client: &Client) -> Result<(), client::Error> {
-        for directory in [self.tasks(), self.workers(), self.assign()] {
-            ensure(client, &directory).await?;
+        for directory in [&self.tasks, &self.workers, &self.assign, &self.dead, &self.receipts] {
+            ensure_directory(client, directory).await?;
         }
         Ok(())
     }
-
-    pub(super) async fn ensure_assignment_dir(&self, client: &Client, worker: &str) -> Result<(), client::Error> {
-        ensure(client, &self.assignment_dir(worker)).await
-    }
 }
 
-async fn ensure(client: &Client, directory: &str) -> Result<(), client::Error> {
+/// Creates a persistent znode and its ancestors if they are missing.
+pub(super) async fn ensure_directory(client: &Client, directory: &str) -> Result<(), client::Error> {
     loop {
         match parents::ensure(client, directory, ParentPolicy::Persistent).await {
-            Err(error) if error.is_retryable() => tokio::time::sleep(crate::common::retry::RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
             outcome => return outcome,
         }
     }
+}
+
+/// Returns the part of `path` below `directory`, or `None` if `path` is not a descendant.
+pub(super) fn relative<'a>(path: &'a str, directory: &str) -> Option<&'a str> {
+    path.strip_prefix(directory)?.strip_prefix('/')
 }

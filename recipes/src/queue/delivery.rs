@@ -97,6 +97,13 @@ impl<T> Delivery<T> {
         }
     }
 
+    /// Moves the payloads out of the delivery.
+    pub(super) fn split_payloads(self) -> (Delivery<()>, Vec<T>) {
+        let Delivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest } = self;
+        rest.insert(0, first);
+        (Delivery { held, config, item, data, version, lock_version, prefetched_by, first: (), rest: Vec::new() }, rest)
+    }
+
     /// Returns the item's payload.
     pub fn payload(&self) -> &T {
         &self.first
@@ -185,18 +192,36 @@ impl<T> Delivery<T> {
         let due_ms = now_ms.saturating_add(delay.as_millis() as u64);
         let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
         let item = path::join(&self.config.items(), &name);
-        // The znode's version is the delivery count, so write the new znode once per past delivery.
-        let count = self.attempt().min(MAX_PRESERVED_ATTEMPTS);
-        let recreate = |multi: MultiBuilder| {
-            let multi = multi.create(&item, self.data.clone(), CreateMode::Persistent);
-            (0..count).fold(multi, |multi, before| {
-                multi.set_data(&item, self.data_for_write(before + 1 == count), Version::Any)
-            })
-        };
-        self.remove(&client, recreate).await?;
+        self.remove(&client, |multi| self.recreate(multi, &item, self.attempt())).await?;
         debug!(item, "queue item requeued with a delay");
         self.held.mark_released();
         Ok(())
+    }
+
+    /// Returns `true` if the queue's layout supports [`Delivery::nack_after`].
+    pub(super) fn supports_delays(&self) -> bool {
+        self.config.layout.postpone(path::name(&self.item), 1).is_ok()
+    }
+
+    /// Returns the item to the queue without counting this delivery. If that fails, releases it as `nack` does.
+    pub(super) async fn hand_back(self) -> Result<(), Error> {
+        let client = self.held.client().clone();
+        // Never retry: the next delivery gets the same versions as this one, so a second multi could remove its lock.
+        let multi = client.multi().delete(self.held.path(), self.lock_version).delete(&self.item, self.version);
+        let commit = self.recreate(multi, &self.item, self.attempt().saturating_sub(1)).commit();
+        if !matches!(OutageLimit::new(&client).run(commit).await, Some(Ok(_))) {
+            return self.nack().await;
+        }
+        self.held.mark_released();
+        Ok(())
+    }
+
+    /// Adds the operations that create a copy of the item at the path `item`, with the delivery count `deliveries`.
+    fn recreate(&self, multi: MultiBuilder, item: &str, deliveries: u32) -> MultiBuilder {
+        // The znode's version is the delivery count, so write the new znode once per past delivery.
+        let count = deliveries.min(MAX_PRESERVED_ATTEMPTS);
+        let multi = multi.create(item, self.data_for_write(count == 0), CreateMode::Persistent);
+        (1..=count).fold(multi, |multi, write| multi.set_data(item, self.data_for_write(write == count), Version::Any))
     }
 
     /// Moves the item to the [dead letters](super::Queue::dead_letters), so that it is not delivered again.

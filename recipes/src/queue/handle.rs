@@ -12,11 +12,13 @@ use super::backlog::SharedBacklog;
 use super::config::{QueueClock, QueueConfig};
 use super::prefetch::Prefetcher;
 use super::take::QueueConsumer;
-use super::{DeadLetter, Delivery, QueueLayout, QueuePutBuilder, dead_letter};
+use super::{ConsumeBuilder, DeadLetter, Delivery, ItemContext, QueueLayout, QueuePutBuilder, dead_letter};
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
+use crate::common::shutdown::ShutdownSignal;
+use crate::execution::error::HandlerError;
 use crate::guard::monitor::LossPolicy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 use crate::reliable_write::parents::ParentPolicy;
@@ -115,7 +117,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self
     }
 
-    /// Lets [`Queue::into_stream`] claim up to `count` items in advance. The default is 0.
+    /// Lets [`Queue::into_stream`] and [`Queue::consume`] claim up to `count` items in advance. The default is 0.
     ///
     /// Prefetching reads and locks items while the consumer works, so that it does not wait for the server or lose
     /// races with other consumers. Other consumers cannot take a prefetched item. It counts as a delivery (see
@@ -259,11 +261,42 @@ impl<T: Send + Sync + 'static> Queue<T> {
         let prefetcher = Prefetcher::new(self.consumer);
         let deliveries = stream::unfold(Some(prefetcher), |prefetcher| async move {
             let mut prefetcher = prefetcher?;
-            let taken = prefetcher.next().await;
+            let taken = prefetcher.next_until(&ShutdownSignal::never()).await.transpose()?;
             let next = taken.is_ok().then_some(prefetcher);
             Some((taken, next))
         });
         Box::pin(deliveries.fuse())
+    }
+
+    /// Creates a consumer that calls `handler` for each item, at most `concurrency` (1 to 65,535) at a time.
+    ///
+    /// An item is acknowledged when its handler succeeds. After an error, a panic or a timeout it is retried with a
+    /// backoff. After a [permanent](HandlerError::permanent) error, or [`max_deliveries`](Queue::max_deliveries)
+    /// deliveries (3 if not set), it goes to the [dead letters](Queue::dead_letters) with the last error. The handler's
+    /// future is dropped if the delivery is [lost](Queue::loss_policy).
+    ///
+    /// A crash counts as a delivery of every item that was running. So that one bad item does not take others with it,
+    /// an item that has been delivered before runs alone on its last delivery. It waits up to 30 seconds for the other
+    /// handlers of this consumer.
+    ///
+    /// The closure is cloned for each call, so it can capture state with `async move` if that state is `Clone`. It is
+    /// called once for each payload of a [batch](Delivery::payloads).
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |_| {
+    /// # async fn send(_: &str) -> std::io::Result<()> { Ok(()) }
+    /// # let shutdown = async {};
+    /// use menagerie_recipes::Queue;
+    /// let mails = Queue::<String>::at("/mails").max_deliveries(5);
+    /// mails.consume(8, async |mail: String, _| Ok(send(&mail).await?)).run_until(shutdown).await?;
+    /// # Ok(()) });
+    /// ```
+    pub fn consume<F, Fut>(&self, concurrency: usize, handler: F) -> ConsumeBuilder<T>
+    where
+        F: FnOnce(T, ItemContext) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        ConsumeBuilder::new(self.consumer.clone(), concurrency, handler)
     }
 
     /// Removes all unclaimed items that have the ID `id`, and returns the number removed.

@@ -11,6 +11,8 @@
 //! # Ok(()) });
 //! ```
 //!
+//! [`Queue::consume`] runs a handler for each item, with retries, dead letters and graceful shutdown.
+//!
 //! # Guarantees
 //!
 //! Each put is applied exactly once. An item is delivered at least once, and to one consumer at a time. An
@@ -50,6 +52,7 @@
 mod backlog;
 mod claim;
 mod config;
+mod consume;
 mod dead_letter;
 mod delivery;
 mod framing;
@@ -62,6 +65,7 @@ mod prefetch;
 mod put;
 mod take;
 
+pub use consume::{ConsumeBuilder, ItemContext};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use delivery::Delivery;
 pub use handle::Queue;

@@ -12,6 +12,7 @@ use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem};
 use super::delivery::Delivery;
 use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
+use crate::common::shutdown::ShutdownSignal;
 use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
 
@@ -31,11 +32,14 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
     }
 
     /// Waits for the next delivery. A prefetched item whose lock was lost in the meantime is released and skipped.
-    pub(super) async fn next(&mut self) -> Result<Delivery<T>, Error> {
+    ///
+    /// Returns `None` after `stop` is triggered. A claim in progress is completed first, because dropping it would use
+    /// up a delivery.
+    pub(super) async fn next_until(&mut self, stop: &ShutdownSignal) -> Result<Option<Delivery<T>>, Error> {
         let client = self.consumer.config.client().await?;
         let mut session = client.bind_session();
         loop {
-            match self.next_in(session).await {
+            match self.next_in(session, stop).await {
                 Err(Error::SessionExpired) => {
                     self.claims.clear();
                     session = next_session(&client)?;
@@ -45,16 +49,16 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
         }
     }
 
-    async fn next_in(&mut self, client: Client) -> Result<Delivery<T>, Error> {
+    async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<Delivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);
-        loop {
+        while !stop.is_requested() {
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();
             let due_in = self.fill(&client, &backlog).await?;
             let Some(first) = self.claims.front_mut() else {
-                consumer.wait(&backlog, changed, due_in).await;
+                stop.run_until_requested(consumer.wait(&backlog, changed, due_in)).await;
                 continue;
             };
             let attempt = first.await;
@@ -65,9 +69,10 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
                 && delivery.count_if_prefetched().await?
             {
                 consumer.shared_backlog.retain(&backlog);
-                return Ok(*delivery);
+                return Ok(Some(*delivery));
             }
         }
+        Ok(None)
     }
 
     /// Starts claims up to the prefetch limit. If too few items are available, returns the time until the next delayed

@@ -90,7 +90,7 @@ async fn commit_batch(
     loop {
         // Each attempt includes new callers and leaves out cancelled ones.
         let updates = callers.waiting();
-        let Some((_, first)) = updates.first() else { return Ok(()) };
+        let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
         let BatchPlan { inputs, write } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
@@ -103,7 +103,13 @@ async fn commit_batch(
                 }
                 applied => applied?,
             },
-            (Some(_), None) => register.create_if_missing(&first.initial).await.map(|()| false)?,
+            (Some(_), None) => match register.create_if_missing(&first.initial).await {
+                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                    *batch = vec![*creator];
+                    return Err(error.into());
+                }
+                created => created.map(|()| false)?,
+            },
             (None, _) => {
                 // A lagging server may have returned a stale value. Sync and reread before reporting that value.
                 let last_write = |(_, stat): &(Bytes, Stat)| stat.mzxid;

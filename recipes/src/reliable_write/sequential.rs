@@ -57,22 +57,6 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
         })
     }
 
-    /// Appends one znode in the same way as [`SequentialSeries::append`], and returns its name.
-    pub(crate) async fn create(
-        &self,
-        stem: &str,
-        data: &Bytes,
-        tail: Option<&SeriesTail>,
-    ) -> Result<String, client::Error> {
-        if tail.is_none() {
-            let created =
-                self.client.create(stem, data.clone(), self.options(CreateMode::PersistentSequential)).await?;
-            return Ok(path::name(&created.path).to_owned());
-        }
-        let outcomes = self.append(self.client.multi(), stem, [data], tail).commit().await?;
-        Ok(outcomes.into_iter().find_map(name_of).unwrap_or_default())
-    }
-
     /// Reads the end of the series. Returns `None` if the parent znode does not exist.
     pub(crate) async fn tail(&self) -> Result<Option<SeriesTail>, client::Error> {
         match until_answered(|| self.client.get_data(self.directory)).await {
@@ -116,15 +100,6 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
             Some(ttl) => options.ttl(ttl),
             None => options,
         }
-    }
-
-    /// Returns the final name of a newly created znode, renumbering it first if its number has overflowed. Returns
-    /// `None` if it had to be renumbered but another client has written or deleted it.
-    pub(crate) async fn final_name(&self, name: &str) -> Result<Option<String>, Error> {
-        if !(self.number)(name).is_some_and(is_overflowed) {
-            return Ok(Some(name.to_owned()));
-        }
-        self.renumber(name).await
     }
 
     /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if another client

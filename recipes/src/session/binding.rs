@@ -29,7 +29,7 @@ pub(crate) async fn across_sessions<T, F: Future<Output = Result<T, Error>>>(
 ) -> Result<T, Error> {
     let mut session = client.bind_session();
     loop {
-        match attempt(session.clone()).await {
+        match Box::pin(attempt(session.clone())).await {
             // Check the session, because application code may have passed on the error of another client.
             Err(Error::SessionExpired) if session.has_ended() => session = next_session(client)?,
             outcome => return outcome,

@@ -35,9 +35,17 @@ impl OutageLimit {
     }
 
     /// Like [`OutageLimit::run`], but fails with an [`Error::Timeout`] for `path`.
-    pub(crate) async fn apply<T>(&self, path: &str, step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let began = Instant::now();
-        self.run(step).await.unwrap_or_else(|| Err(self.timeout_error(path, began.elapsed())))
+    pub(crate) fn apply<T>(
+        &self,
+        path: &str,
+        step: impl Future<Output = Result<T, Error>>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        // Unboxed, the step would be stored once for each enclosing future.
+        let step = Box::pin(step);
+        async move {
+            let began = Instant::now();
+            self.run(step).await.unwrap_or_else(|| Err(self.timeout_error(path, began.elapsed())))
+        }
     }
 
     /// Returns the error for a step on `path` that was given up `after` this long.
@@ -56,7 +64,7 @@ impl OutageLimit {
             tokio::time::sleep_until(deadline).await;
         }
         // The last handle was dropped. The client fails every request within its own time limit for closing.
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

@@ -10,6 +10,7 @@ use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use super::txn_node::{AckScope, INITIAL_VERSION, TwoPhaseNode, sleep_until};
 use crate::common::error::Error;
 use crate::common::retry;
+use crate::session::outage::OutageLimit;
 
 /// One participant in a two-phase transaction.
 ///
@@ -190,11 +191,13 @@ impl TwoPhaseParticipant {
     /// # Errors
     /// - [`Error::Invalid`] if the transaction is undecided.
     /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout.
     ///
     /// # Cancel safety
     /// If the future is dropped, the acknowledgement may or may not be recorded.
     pub async fn done(&self) -> Result<(), Error> {
         let span = debug_span!("tx.done", path = self.node.path, participant = self.name);
-        self.node.acknowledge(AckScope::Participant(&self.name)).instrument(span).await.map(drop)
+        let acknowledge = self.node.acknowledge(AckScope::Participant(&self.name)).instrument(span);
+        OutageLimit::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
     }
 }

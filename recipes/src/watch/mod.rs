@@ -2,6 +2,5 @@
 
 pub(crate) mod child_tracker;
 pub(crate) mod children;
-pub(crate) mod directory;
 pub(crate) mod mirror;
 pub(crate) mod state_watcher;

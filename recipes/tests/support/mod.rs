@@ -5,6 +5,7 @@
 //! allow all four-letter words; each test then works under its own parent znode.
 
 mod preloaded;
+pub(crate) mod task_cluster;
 
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -80,6 +80,8 @@ impl ShellOptions {
         // As in ZooKeeper's shell, commands fail after an expiry until `connect`, so that a script cannot continue
         // without its ephemeral znodes and watches.
         let builder = Client::builder().hosts(&self.server).allow_read_only(self.readonly).single_session();
+        // On its own thread, the session could connect before the shell subscribes to its states.
+        let builder = builder.dedicated_thread(false);
         let builder = self.credentials()?.apply_to(builder.session_timeout(Duration::from_millis(self.timeout)))?;
         let builder = builder.tls_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
         builder.connect_lazily().map_err(ShellError::usage)

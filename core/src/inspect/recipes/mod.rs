@@ -3,6 +3,7 @@
 
 mod names;
 mod scan;
+mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,9 +166,19 @@ pub enum RecipeRole {
     Waits,
     /// An unordered participant: a member of a group or barrier, a service instance, or a worker.
     Member,
+    /// A worker that is shutting down.
+    Draining,
     /// A queue item or task that a consumer is processing.
     Taken,
+    /// A task whose start time has not come yet.
+    Delayed,
+    /// A task that waits for another attempt.
+    Retrying,
     Done,
+    Failed,
+    Cancelled,
+    /// The copy of a failed task that can be requeued.
+    DeadLetter,
 }
 
 impl RecipeRole {
@@ -178,7 +189,13 @@ impl RecipeRole {
             Self::Waits => "waits",
             Self::Member => "member",
             Self::Taken => "taken",
+            Self::Draining => "draining",
+            Self::Delayed => "delayed",
+            Self::Retrying => "retrying",
             Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+            Self::DeadLetter => "dead",
         }
     }
 }

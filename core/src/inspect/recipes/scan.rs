@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::tasks::{self, RecordFields};
 use super::{
     ChildZnode, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents, detect_by_names, is_item,
     lacks_position,
@@ -31,6 +32,8 @@ pub struct RecipeEntry {
     pub path: String,
     pub data: Bytes,
     pub stat: Stat,
+    /// A task's progress, priority, attempts and last error, as text. Empty for other entries.
+    pub details: String,
 }
 
 /// A recipe that was detected at a path, with its entries.
@@ -47,6 +50,8 @@ pub struct RecipeScanner<'a, Z> {
     pub znodes: &'a Z,
     /// Maximum number of entries read per recipe.
     pub max_entries: usize,
+    /// The current time in milliseconds since the Unix epoch, for delayed tasks.
+    pub now_ms: i64,
 }
 
 impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
@@ -99,7 +104,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             MENAGERIE_QUEUE => self.queue(&below("items"), &below("locks")).await?,
             // `<queue>-locks` is the default lock path of Menagerie's consumers.
             RecipeKind::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
-            RecipeKind::MasterWorker => self.master_worker(root, names).await?,
+            RecipeKind::MasterWorker => return self.master_worker(root, names).await,
             RecipeKind::DoubleBarrier => {
                 names.iter().filter(|name| *name != "ready").map(|name| (RecipeRole::Member, below(name))).collect()
             }
@@ -107,17 +112,8 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         };
         let more = roles.len().saturating_sub(self.max_entries);
         let mut entries = self.entries(roles).await?;
-        match recipe {
-            RecipeKind::Semaphore => mark_waiting_leases(&mut entries, permits(data)),
-            RecipeKind::MasterWorker => {
-                for entry in
-                    entries.iter_mut().filter(|entry| entry.role == RecipeRole::Waits && entry.stat.num_children > 0)
-                {
-                    // A finished task's status is stored in a child of the task znode.
-                    entry.role = RecipeRole::Done;
-                }
-            }
-            _ => {}
+        if recipe == RecipeKind::Semaphore {
+            mark_waiting_leases(&mut entries, permits(data));
         }
         Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more })
     }
@@ -155,12 +151,13 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         Ok(taken.chain(waiting).collect())
     }
 
-    async fn master_worker(&self, root: &str, names: &[String]) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+    /// Reads a master-worker cluster: the master, the workers, the assignments, the dead letters and the other tasks.
+    async fn master_worker(&self, root: &str, names: &[String]) -> Result<DetectedRecipe, Z::Error> {
         let mut roles = Vec::new();
         if names.iter().any(|name| name == "master") {
             roles.push((RecipeRole::Leads, path::join(root, "master")));
         }
-        let [workers, assign, tasks] = ["workers", "assign", "tasks"].map(|name| path::join(root, name));
+        let [workers, assign, tasks, dead] = ["workers", "assign", "tasks", "dead"].map(|name| path::join(root, name));
         roles.extend(
             self.names(&workers).await?.iter().map(|worker| (RecipeRole::Member, path::join(&workers, worker))),
         );
@@ -172,9 +169,42 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
                 assigned.insert(task);
             }
         }
+        // Leave room for the tasks, however many dead letters there are.
+        let mut letters = self.names(&dead).await?;
+        let omitted = letters.split_off(letters.len().min(self.max_entries / 4)).len();
+        roles.extend(letters.iter().map(|task| (RecipeRole::DeadLetter, path::join(&dead, task))));
         let others = self.names(&tasks).await?.into_iter().filter(|task| !assigned.contains(task));
         roles.extend(others.map(|task| (RecipeRole::Waits, path::join(&tasks, &task))));
-        Ok(roles)
+        let more = roles.len().saturating_sub(self.max_entries) + omitted;
+        let mut entries = self.entries(roles).await?;
+        self.describe_tasks(&tasks, &mut entries).await?;
+        Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::MasterWorker, entries, more })
+    }
+
+    /// Sets the role and the details of each entry from its records, and reduces a task's data to its kind and input.
+    async fn describe_tasks(&self, directory: &str, entries: &mut [RecipeEntry]) -> Result<(), Z::Error> {
+        // An assignment also needs its task, and a finished task needs its status.
+        let related_path = |entry: &RecipeEntry| match entry.role {
+            RecipeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
+            RecipeRole::Waits if entry.stat.num_children > 0 => Some(path::join(&entry.path, "status")),
+            _ => None,
+        };
+        let paths: Vec<String> = entries.iter().filter_map(related_path).collect();
+        let mut read = self.znodes.read(&paths).await?.into_iter();
+        for entry in entries {
+            let related = related_path(entry).map(|_| read.next().flatten().unwrap_or_default().0);
+            let (record, related) = (RecordFields::parse(&entry.data), related.as_ref().map(RecordFields::parse));
+            let age_ms = self.now_ms.saturating_sub(entry.stat.mtime);
+            ((entry.role, entry.details), entry.data) = match (entry.role, related) {
+                (RecipeRole::Taken, Some(task)) => ((entry.role, tasks::assigned(&task, &record)), task.rest),
+                (RecipeRole::Waits, Some(status)) => (tasks::finished(&status), record.rest),
+                (RecipeRole::Waits, None) => (tasks::waiting(&record, age_ms), record.rest),
+                (RecipeRole::DeadLetter, _) => ((entry.role, tasks::dead_letter(&record)), record.rest),
+                (RecipeRole::Member, _) => ((tasks::worker(&record), String::new()), entry.data.clone()),
+                _ => continue,
+            };
+        }
+        Ok(())
     }
 
     /// Returns the sorted names of the children, or an empty list if the znode does not exist.
@@ -193,7 +223,9 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         let read = self.znodes.read(&paths).await?;
         let all = roles.into_iter().zip(paths).zip(read);
         Ok(all
-            .filter_map(|((role, path), read)| read.map(|(data, stat)| RecipeEntry { role, path, data, stat }))
+            .filter_map(|((role, path), read)| {
+                read.map(|(data, stat)| RecipeEntry { role, path, data, stat, details: String::new() })
+            })
             .collect())
     }
 }

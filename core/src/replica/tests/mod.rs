@@ -516,7 +516,7 @@ fn out_of_range_ttl_is_rejected_for_all_flags() {
     }
 }
 
-/// `createContainer` ignores all create flags except the sequential flag, as in ZooKeeper.
+/// With flags 0 to 4, `createContainer` creates a container and honours only the sequential flag, as in ZooKeeper.
 #[test]
 fn create_container_creates_a_container_for_all_flags() {
     let (mut member, session) = TestReplica::connected();

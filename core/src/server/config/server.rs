@@ -11,7 +11,7 @@ use super::{
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
 
-/// The complete server configuration. Each field documents its `zoo.cfg` key and its unit.
+/// The complete server configuration. A field that holds a single `zoo.cfg` setting documents its key and its unit.
 ///
 /// [`Default`] gives a development server on 127.0.0.1:2181 with data in `./menagerie-data`. Most other settings use
 /// ZooKeeper's defaults.

@@ -15,14 +15,16 @@ mod recipe_peer;
 mod side_by_side;
 mod soak;
 mod stress;
+mod task_chaos;
 mod thread_cost;
 mod tls_cost;
 
 use std::process::ExitCode;
 
 use clap::Parser;
-use menagerie_integration::bench::compare;
+use menagerie_integration::bench::{compare, tasks};
 use menagerie_integration::faults::stress::idle_sessions;
+use menagerie_integration::faults::tasks::{peer as chaos_peer, run::TaskChaosOptions};
 
 /// Fault tests and benchmarks for Menagerie. Exits with 1 if a check fails or a target is missed.
 #[derive(Parser)]
@@ -51,6 +53,10 @@ enum HarnessCommand {
     Soak(soak::SoakArgs),
     /// Run an overload or stall scenario on three servers and compare the results with targets
     Stress(stress::StressArgs),
+    /// Run master-worker with failing and poison tasks, while its processes and the leader are killed and paused
+    TaskChaos(TaskChaosOptions),
+    /// Measure master-worker's throughput, cost per task and idle latency, beside Celery on Redis
+    TaskRate(tasks::TaskRateOptions),
     /// Measure the cost of giving a session a dedicated thread
     ThreadCost(thread_cost::ThreadCostArgs),
     /// Compare the CPU and memory cost of mutual TLS in Menagerie and ZooKeeper
@@ -66,6 +72,10 @@ enum HarnessCommand {
     QueueConsumer { prefetch: usize, hosts: String },
     #[command(hide = true)]
     RecipePeer(recipe_peer::RecipePeerArgs),
+    #[command(hide = true)]
+    TaskChaosPeer(chaos_peer::ChaosPeerArgs),
+    #[command(hide = true)]
+    TaskPeer(tasks::peer::TaskPeerArgs),
 }
 
 fn main() -> ExitCode {
@@ -81,6 +91,8 @@ fn main() -> ExitCode {
         HarnessCommand::SideBySide(args) => side_by_side::run(&args),
         HarnessCommand::Soak(args) => soak::run(args),
         HarnessCommand::Stress(args) => stress::run(&args),
+        HarnessCommand::TaskChaos(options) => task_chaos::run(&options),
+        HarnessCommand::TaskRate(options) => tasks::run(&options),
         HarnessCommand::ThreadCost(args) => thread_cost::run(&args),
         HarnessCommand::TlsCost(args) => tls_cost::run(&args),
         HarnessCommand::HoldSessions(args) => stress::hold_sessions(args),
@@ -88,6 +100,8 @@ fn main() -> ExitCode {
         HarnessCommand::LockWorker(command) => lock_worker::run(&command),
         HarnessCommand::QueueConsumer { prefetch, hosts } => queue_rate::consume(prefetch, &hosts),
         HarnessCommand::RecipePeer(args) => recipe_peer::run(args),
+        HarnessCommand::TaskChaosPeer(args) => chaos_peer::run(&args),
+        HarnessCommand::TaskPeer(args) => tasks::peer::run(&args),
     };
     let Err(error) = result else { return ExitCode::SUCCESS };
     eprintln!("error: {error}");

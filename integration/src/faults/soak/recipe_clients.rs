@@ -64,12 +64,9 @@ async fn contend(mut actor: RecipeActor, scenario: Box<dyn RecipeScenario>, firs
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        let outcome = match actor.client.current_session() {
-            Ok(client) => {
-                actor.client = client;
-                tolerate(scenario.act(&actor).await).map_err(|failure| failure.to_string())
-            }
-            Err(error) => Err(format!("cannot open a new session: {error}")),
+        let outcome = match actor.begin_step() {
+            Ok(()) => tolerate(scenario.act(&actor).await).map_err(|failure| failure.to_string()),
+            Err(error) => Err(format!("the client has ended: {error}")),
         };
         if let Err(message) = outcome {
             actor.journal.record(scenario.name(), HistoryEvent::Violation(message));

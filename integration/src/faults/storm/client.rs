@@ -160,16 +160,11 @@ async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
     }
 }
 
-/// Runs random scenarios in a loop, each in the session that is current when it starts.
+/// Runs random scenarios in a loop.
 async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
     loop {
-        match actor.client.current_session() {
-            Ok(client) => actor.client = client,
-            Err(error) => {
-                return actor
-                    .journal
-                    .record("client", HistoryEvent::Violation(format!("cannot open a new session: {error}")));
-            }
+        if let Err(error) = actor.begin_step() {
+            return actor.journal.record("client", HistoryEvent::Violation(format!("the client has ended: {error}")));
         }
         let scenario = &scenarios[actor.random_below(scenarios.len())];
         actor.journal.record(scenario.name(), HistoryEvent::StepStarted);

@@ -43,7 +43,7 @@ pub async fn znodes(
 }
 
 /// Lists all znodes outside `/zookeeper`. Tolerates concurrent deletions.
-async fn all_znodes(client: &Client) -> TestResult<Vec<String>> {
+pub async fn all_znodes(client: &Client) -> TestResult<Vec<String>> {
     let (mut found, mut unvisited) = (Vec::new(), vec!["/".to_owned()]);
     while let Some(parent) = unvisited.pop() {
         let names = match client.get_children(&parent).await {

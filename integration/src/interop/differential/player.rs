@@ -234,7 +234,8 @@ impl ScriptClient {
         Ok(())
     }
 
-    /// Reads until every outstanding request has a reply or the connection closes.
+    /// Reads until the last outstanding request has a reply or the connection closes. Records `silence` for each
+    /// request that is still unanswered.
     fn read_replies(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let Some(last) = self.pending.back().copied() else { return Ok(()) };
         while self.connection.is_some() && self.pending.contains(&last) {

@@ -20,8 +20,19 @@ const FINAL: i64 = -1;
 #[derive(Debug)]
 pub struct DiscoveryScenario;
 
-/// The session and the instance id of an actor's previous registration.
+/// The last session and the instance id of an actor's previous registration.
 struct PreviousRegistration(i64, String);
+
+/// Updates the session of the `PreviousRegistration` after a step, because a registration continues across sessions.
+struct SessionRecorder<'a>(&'a RecipeActor);
+
+impl Drop for SessionRecorder<'_> {
+    fn drop(&mut self) {
+        if let Some(PreviousRegistration(_, id)) = self.0.unstash() {
+            self.0.stash(PreviousRegistration(self.0.client.session_id(), id));
+        }
+    }
+}
 
 #[async_trait]
 impl RecipeScenario for DiscoveryScenario {
@@ -30,6 +41,7 @@ impl RecipeScenario for DiscoveryScenario {
     }
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+        let _recorder = SessionRecorder(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
         }
@@ -47,13 +59,16 @@ impl RecipeScenario for DiscoveryScenario {
     }
 
     async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
-        let (resolver, registration) = (resolver(actor).await?, register(actor).await?);
+        let resolver = resolver(actor).await?;
+        let recorder = SessionRecorder(actor);
+        let registration = register(actor).await?;
         update(actor, &registration, FINAL).await?;
         while resolve(actor, &resolver)? != vec![FINAL; actor.actors] {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         actor.rendezvous(NAME).await;
         require(registration.unregister().await)?;
+        drop(recorder);
         while !resolve(actor, &resolver)?.is_empty() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

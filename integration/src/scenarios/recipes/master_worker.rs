@@ -1,16 +1,14 @@
-//! Master and workers: every submitted task gets exactly one result, while masters and workers come and go.
+//! Master and workers: every submitted task gets exactly one outcome, while masters and workers come and go.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_recipes::codec::Text;
-use menagerie_recipes::master_worker::{
-    AssignedTask, CompletedTask, Handler, Master, TaskClient, TaskFailure, TaskHandle, Worker,
-};
+use menagerie_core::client::Version;
+use menagerie_recipes::HandlerError;
+use menagerie_recipes::master_worker::{CompletedTask, Master, TaskClient, TaskHandle, Worker};
 
 use super::prelude::*;
-use crate::scenarios::history::HistoryRecorder;
 
 const NAME: &str = "master-worker";
 const ROOT: &str = "/master-worker";
@@ -21,23 +19,34 @@ const SUBMIT: &str = "master-worker-submit";
 const INPUT: &str = "master-worker-input";
 /// The history subject that lists awaited tasks. A cancelled wait may have consumed the result without recording it.
 const AWAIT: &str = "master-worker-wait";
+/// The history subject that maps each dead letter to the task that replaced it.
+const REQUEUE: &str = "master-worker-requeue";
+/// The history subject that lists the tasks whose outcome is a failure.
+const FAILED: &str = "master-worker-failed";
+/// The history subject that lists the dead letters that an actor has found and tried to remove.
+const REMOVED: &str = "master-worker-removed";
+
+// A task's input is an id and one of these behaviors.
+const FAILS_ONCE: &str = "fails-once";
+const HANGS_ONCE: &str = "hangs-once";
+const FAILS_ALWAYS: &str = "fails-always";
+const FAILS_PERMANENTLY: &str = "fails-permanently";
+const CANCELLED: &str = "cancelled";
+const KEYED: &str = "keyed";
+const BEHAVIORS: [&str; 8] =
+    ["plain", "plain", FAILS_ONCE, HANGS_ONCE, FAILS_ALWAYS, FAILS_PERMANENTLY, CANCELLED, KEYED];
+
+/// The attempts of a task that always fails. Other tasks have no limit.
+const MAX_ATTEMPTS: u32 = 2;
+const TIMEOUT: Duration = Duration::from_millis(200);
+const BACKOFF: Duration = Duration::from_millis(20);
+/// The recorded outcome of a cancelled task. The ids of executions are not negative.
+const CANCELLED_OUTCOME: i64 = -1;
 
 /// The `master-worker` scenario: actors take turns as master, worker and submitter. No task may be lost or get two
 /// results.
 #[derive(Debug)]
 pub struct MasterWorkerScenario;
-
-/// A task handler that returns the task's input together with an id that differs for each execution.
-struct EchoHandler(HistoryRecorder);
-
-#[async_trait]
-impl Handler for EchoHandler {
-    async fn handle(&self, task: &AssignedTask) -> Result<Bytes, TaskFailure> {
-        let (input, execution): (String, _) = (task.decode(&Text)?, self.0.id());
-        tokio::time::sleep(Duration::from_millis(execution as u64 % 7 * 20)).await;
-        Ok(format!("{input}:{execution}").into())
-    }
-}
 
 #[async_trait]
 impl RecipeScenario for MasterWorkerScenario {
@@ -46,10 +55,12 @@ impl RecipeScenario for MasterWorkerScenario {
     }
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
-        match actor.random_below(4) {
-            0 => actor.cancel_within(1_500, run_master(actor)).await,
-            1 => actor.cancel_within(1_500, run_worker(actor)).await,
-            2 => submit(actor).await.map(drop),
+        match actor.random_below(8) {
+            0 | 1 => actor.cancel_within(1_500, run_master(actor)).await,
+            2 => actor.cancel_within(1_500, run_worker(actor)).await,
+            3 => actor.cancel_within(2_000, drain_worker(actor)).await,
+            4 => submit(actor).await.map(drop),
+            5 => requeue(actor).await,
             _ => actor.cancel_within(1_000, await_twice(actor, submit(actor).await?)).await,
         }
     }
@@ -58,38 +69,51 @@ impl RecipeScenario for MasterWorkerScenario {
         let client = async {
             let task = submit(actor).await?;
             actor.journal.record(AWAIT, HistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
-            record_result(actor, &task.await?)?;
+            record_outcome(actor, task.name(), task.completed().await)?;
             actor.rendezvous(NAME).await;
             Ok(())
         };
         first_of(run_master(actor), first_of(run_worker(actor), client)).await
     }
 
-    /// Collects the remaining results, then lets the master remove the assignments of the last worker.
+    /// Collects the remaining results, then lets the master remove the last worker's inbox and the receipts of killed
+    /// submitters.
     async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         let collect = async {
             for (name, _) in tasks(actor).list().await? {
+                let is_keyed = name.contains('@');
                 // Only a killed process may leave a collected task behind. Otherwise, leave it for the leak check.
-                if !actor.journal.is_simulated() || !actor.journal.has_fact(NAME, &name) {
-                    record_result(actor, &tasks(actor).attach(name).await?.await?)?;
+                if is_keyed || !actor.journal.is_simulated() || !actor.journal.has_fact(NAME, &name) {
+                    let task = tasks(actor).attach_raw(name.as_str()).await?;
+                    record_outcome(actor, &name, task.completed().await)?;
+                }
+                // Collecting keeps a task that has a key.
+                if is_keyed {
+                    let path = format!("{ROOT}/tasks/{name}");
+                    let delete = actor.client.multi().delete(&format!("{path}/status"), Version::Any);
+                    delete.delete(&path, Version::Any).commit().await?;
+                }
+            }
+            clear_dead_letters(actor).await
+        };
+        let drain = async {
+            first_of(run_worker(actor), collect).await?;
+            for directory in ["assign", "receipts"] {
+                while !actor.client.get_children(&format!("{ROOT}/{directory}")).await?.is_empty() {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
             Ok(())
         };
-        let drain = async {
-            first_of(run_worker(actor), collect).await?;
-            while !actor.client.get_children(&format!("{ROOT}/assign")).await?.is_empty() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            Ok(())
-        };
-        first_of(run_master(actor), drain).await
+        first_of(run_master_with(actor, Master::new().result_ttl(Duration::ZERO)), drain).await
     }
 
-    /// Checks that task names are unique, that results match inputs, and that no task is lost or has two results.
+    /// Checks that task names are unique, that results match inputs, that no dead letter is requeued twice, and that no
+    /// task is lost or has two outcomes.
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         calls::check_unique(history, SUBMIT)?;
         calls::check_order(history, INPUT)?;
+        calls::check_order(history, REQUEUE)?;
         let awaited: BTreeSet<i64> = calls::of(history, AWAIT).into_keys().collect();
         let mut results = BTreeMap::new();
         for line in history.about(NAME) {
@@ -108,7 +132,7 @@ impl RecipeScenario for MasterWorkerScenario {
     }
 
     fn lasting_paths(&self) -> Vec<String> {
-        ["tasks", "workers", "assign"].map(|name| format!("{ROOT}/{name}")).into()
+        ["tasks", "workers", "assign", "dead", "receipts"].map(|name| format!("{ROOT}/{name}")).into()
     }
 }
 
@@ -116,19 +140,49 @@ fn tasks(actor: &RecipeActor) -> TaskClient {
     TaskClient::new().on(&actor.client).root(ROOT)
 }
 
+/// Returns the sequence number of a task, or a negative number that derives from its key.
 fn task_number(name: &str) -> i64 {
+    if let Some((_, key)) = name.split_once('@') {
+        return -2 - key.parse::<i64>().unwrap_or(-1);
+    }
     name.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(-1)
 }
 
 async fn run_master(actor: &RecipeActor) -> ScenarioResult {
-    Master::new().on(&actor.client).root(ROOT).name(actor.host()).run().await?;
+    run_master_with(actor, Master::new()).await
+}
+
+async fn run_master_with(actor: &RecipeActor, master: Master) -> ScenarioResult {
+    master.on(&actor.client).root(ROOT).name(actor.host()).run().await?;
     Err(ScenarioFailure::Aborted("the master stopped".to_owned()))
 }
 
+fn worker(actor: &RecipeActor) -> Worker {
+    let journal = actor.journal.clone();
+    let worker = Worker::new().on(&actor.client).root(ROOT).name(actor.host()).concurrency(2);
+    // The output is the input together with an id that differs for each execution.
+    worker.handle_raw(KIND, async move |input, context| {
+        let (execution, input) = (journal.id(), String::from_utf8(input.to_vec())?);
+        tokio::time::sleep(Duration::from_millis(execution as u64 % 7 * 20)).await;
+        match (input.rsplit(':').next().unwrap_or_default(), context.attempt()) {
+            (FAILS_ONCE, 1) => Err("busy".into()),
+            (HANGS_ONCE, 1) => std::future::pending().await,
+            (FAILS_ALWAYS, _) => Err(format!("{FAILS_ALWAYS}:{execution}").into()),
+            (FAILS_PERMANENTLY, _) => Err(HandlerError::permanent(format!("{FAILS_PERMANENTLY}:{execution}"))),
+            _ => Ok(format!("{input}:{execution}").into()),
+        }
+    })
+}
+
 async fn run_worker(actor: &RecipeActor) -> ScenarioResult {
-    let worker = Worker::new().on(&actor.client).root(ROOT).name(actor.host());
-    worker.handler(KIND, EchoHandler(actor.journal.clone())).run().await?;
+    worker(actor).run().await?;
     Err(ScenarioFailure::Aborted("the worker stopped".to_owned()))
+}
+
+/// Runs a worker that shuts down gracefully, and hands back its prefetched and unfinished tasks.
+async fn drain_worker(actor: &RecipeActor) -> ScenarioResult {
+    let worker = worker(actor).prefetch(2).grace_period(actor.random_duration(150));
+    Ok(worker.run_until(tokio::time::sleep(actor.random_duration(1_000))).await?)
 }
 
 /// Returns the outcome of the future that completes first, and drops the other.
@@ -139,34 +193,102 @@ async fn first_of(
     futures_util::future::select(Box::pin(first), Box::pin(second)).await.factor_first().0
 }
 
-async fn submit(actor: &RecipeActor) -> ScenarioResult<TaskHandle> {
-    let (tasks, id) = (tasks(actor), actor.journal.id());
-    let submit = tasks.submit(KIND, id.to_string());
-    let task = actor.record_or_cancel(SUBMIT, (id, 0), submit, |task| Some(task_number(task.name()))).await?;
-    actor.journal.record(INPUT, HistoryEvent::Found { position: task_number(task.name()), value: id });
+/// Submits a task with a random behavior, priority and delay.
+async fn submit(actor: &RecipeActor) -> ScenarioResult<TaskHandle<Bytes>> {
+    let (tasks, id, behavior) = (tasks(actor), actor.journal.id(), actor.choose(&BEHAVIORS));
+    let prepare = |input: i64| {
+        let submit = tasks.submit_raw(KIND, format!("{input}:{behavior}")).result_ttl(Duration::MAX);
+        let submit = submit.max_attempts(if behavior == FAILS_ALWAYS { MAX_ATTEMPTS } else { u32::MAX });
+        let submit = submit.timeout(TIMEOUT).backoff(BACKOFF, BACKOFF).priority(actor.choose(&[-1, 0, 1]));
+        let submit = if actor.one_in(4) { submit.delay(actor.random_duration(200)) } else { submit };
+        let submit = if behavior == KEYED { submit.key(id.to_string()) } else { submit };
+        submit.into_future()
+    };
+    let task = actor.record_or_cancel(SUBMIT, (id, 0), prepare(id), |task| Some(task_number(task.name()))).await?;
+    let position = task_number(task.name());
+    actor.journal.record(INPUT, HistoryEvent::Found { position, value: id });
+    if behavior == KEYED {
+        // The check of the inputs fails if this input replaces the first one.
+        let again = prepare(actor.journal.id());
+        let again = async { again.await.map_err(|error| actor.classify_write_error(error)) };
+        let again = actor.maybe_cancel(100, again).await?;
+        ensure!(again.name() == task.name(), "one key has two tasks: {task:?} and {again:?}");
+    } else if behavior == CANCELLED {
+        actor.idle(150).await;
+        if actor.maybe_cancel(100, task.cancel()).await? {
+            actor.journal.record(NAME, HistoryEvent::Found { position, value: CANCELLED_OUTCOME });
+        }
+    }
     Ok(task)
 }
 
-/// Awaits a task through two handles at once, which must return the same result.
-async fn await_twice(actor: &RecipeActor, task: TaskHandle) -> ScenarioResult {
+/// Requeues the oldest dead letter, which other actors may be requeuing too.
+async fn requeue(actor: &RecipeActor) -> ScenarioResult {
+    let tasks = tasks(actor);
+    let letters = actor.cancel_within(1_000, tasks.dead_letters()).await?;
+    let Some(letter) = letters.first() else { return Ok(()) };
+    actor.journal.record_fact(REMOVED, &letter.task);
+    let (input, call) = ((actor.journal.id(), 0), tasks.requeue_raw(&letter.task));
+    let task = actor.record_or_cancel(SUBMIT, input, call, |task| Some(task_number(task.name()))).await?;
+    let (position, value) = (task_number(&letter.task), task_number(task.name()));
+    actor.journal.record(REQUEUE, HistoryEvent::Found { position, value });
+    Ok(())
+}
+
+/// Checks that every failed task has a dead letter unless an actor has removed it, and deletes the dead letters.
+async fn clear_dead_letters(actor: &RecipeActor) -> ScenarioResult {
+    let tasks = tasks(actor);
+    for letter in tasks.dead_letters().await? {
+        actor.journal.record_fact(REMOVED, &letter.task);
+        tasks.delete_dead_letter(&letter.task).await?;
+    }
+    let removed: BTreeSet<String> = actor.journal.facts(REMOVED).into_iter().collect();
+    for task in actor.journal.facts(FAILED) {
+        ensure!(removed.contains(&task), "{task} failed and has no dead letter");
+    }
+    Ok(())
+}
+
+/// Awaits a task through two handles at once, which must return the same outcome.
+async fn await_twice(actor: &RecipeActor, task: TaskHandle<Bytes>) -> ScenarioResult {
     actor.journal.record(AWAIT, HistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
-    let other = require(tasks(actor).attach(task.name()).await)?;
-    let (first, second) = tokio::join!(task, other);
+    let other = require(tasks(actor).attach_raw(task.name()).await)?;
+    let (first, second) = tokio::join!(task.completed(), other.completed());
     if let (Ok(first), Ok(second)) = (&first, &second) {
         ensure!(first == second, "one task has two results: {first:?} and {second:?}");
     }
-    record_result(actor, &first.or(second)?)
+    let is_recorded = tolerate(record_outcome(actor, task.name(), first))?.is_some();
+    let second = record_outcome(actor, task.name(), second);
+    if is_recorded { tolerate(second).map(drop) } else { second }
 }
 
-fn record_result(actor: &RecipeActor, completed: &CompletedTask) -> ScenarioResult {
-    let numbers: Option<Vec<i64>> = completed.output.split(|byte| *byte == b':').map(decimal).collect();
-    let Some(&[input, execution]) = numbers.as_deref() else {
-        return Err(ScenarioFailure::Violation(format!("no handler returns {completed:?}")));
+/// Checks that an outcome is possible, and records a number that identifies it.
+fn record_outcome(actor: &RecipeActor, task: &str, outcome: Result<CompletedTask<Bytes>, Error>) -> ScenarioResult {
+    let position = task_number(task);
+    let value = match outcome {
+        Ok(completed) => {
+            let parts: Vec<&str> = require(str::from_utf8(&completed.output))?.split(':').collect();
+            let &[input, behavior, execution] = parts.as_slice() else {
+                return Err(ScenarioFailure::Violation(format!("no handler returns {completed:?}")));
+            };
+            let needs_retry = [FAILS_ONCE, HANGS_ONCE].contains(&behavior);
+            ensure!(!needs_retry || completed.attempts > 1, "an attempt was not counted: {completed:?}");
+            actor.journal.record(INPUT, HistoryEvent::Found { position, value: require(input.parse::<i64>())? });
+            require(execution.parse::<i64>())?
+        }
+        Err(Error::TaskFailed { attempts, message, .. }) => {
+            // The last attempt can also end with a timeout or the worker's death, whose messages have no id.
+            let (behavior, execution) = message.split_once(':').unwrap_or_default();
+            let is_final = behavior == FAILS_PERMANENTLY || attempts >= MAX_ATTEMPTS;
+            ensure!(is_final, "{task} failed after only {attempts} attempts: {message}");
+            actor.journal.record_fact(FAILED, task);
+            decimal(execution.as_bytes()).unwrap_or(CANCELLED_OUTCOME - i64::from(attempts))
+        }
+        Err(Error::TaskCancelled { .. }) => CANCELLED_OUTCOME,
+        Err(error) => return Err(error.into()),
     };
-    let position = task_number(&completed.task);
-    actor.journal.record_fact(NAME, &completed.task);
-    actor.journal.record(INPUT, HistoryEvent::Found { position, value: input });
-    actor.journal.record(NAME, HistoryEvent::Found { position, value: execution });
+    actor.journal.record_fact(NAME, task);
+    actor.journal.record(NAME, HistoryEvent::Found { position, value });
     Ok(())
 }
 
@@ -183,6 +305,8 @@ mod tests {
         assert_eq!(check(&format!("{task}, a master-worker-wait asked 1 0")), Ok(0));
         assert!(check(task).is_err(), "lost");
         assert!(check(&format!("{task}, {result}, b master-worker found 1 6")).is_err(), "two results");
+        let requeued = "a master-worker-requeue found 1 2";
+        assert!(check(&format!("{requeued}, b master-worker-requeue found 1 3")).is_err(), "requeued twice");
         let other = "b master-worker-submit asked 8 0, b master-worker-submit done 8 1";
         assert!(check(&format!("{task}, {other}, {result}")).is_err(), "two tasks with one name");
     }

@@ -8,3 +8,4 @@ mod hostile_frames;
 mod kill9;
 mod locks;
 mod soak;
+mod task_chaos;

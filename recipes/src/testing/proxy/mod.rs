@@ -4,7 +4,7 @@ mod relay;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::{self, Client};
@@ -79,6 +79,8 @@ struct FaultProxyState {
     faults: Mutex<VecDeque<ProxyFault>>,
     /// The number of requests received from clients, by opcode.
     request_counts: Mutex<BTreeMap<i32, usize>>,
+    /// The number of bytes of replies and watch events received from the service.
+    reply_bytes: AtomicUsize,
     /// Whether the pending fault also starts a partition.
     partition_on_fault: AtomicBool,
     /// A counter whose every increment closes all current connections.
@@ -102,6 +104,7 @@ impl FaultProxy {
             upstream: upstream.split(',').map(str::to_owned).collect(),
             faults: Mutex::default(),
             request_counts: Mutex::default(),
+            reply_bytes: AtomicUsize::new(0),
             partition_on_fault: AtomicBool::new(false),
             cuts: watch::Sender::new(0),
             open: watch::Sender::new(true),
@@ -172,6 +175,16 @@ impl FaultProxy {
     /// Returns the number of `op` requests that the proxy has received from clients.
     pub fn request_count(&self, op: OpCode) -> usize {
         self.state.request_counts().get(&op.code()).copied().unwrap_or(0)
+    }
+
+    /// Returns the number of requests of all kinds that the proxy has received from clients, including pings.
+    pub fn total_requests(&self) -> usize {
+        self.state.request_counts().values().sum()
+    }
+
+    /// Returns the number of bytes of replies and watch events that the proxy has received from the service.
+    pub fn reply_bytes(&self) -> usize {
+        self.state.reply_bytes.load(Ordering::Relaxed)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Forwards the frames of proxied connections and applies the injected faults.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -41,7 +42,7 @@ async fn connect(client: TcpStream, first: usize, state: Arc<FaultProxyState>, m
         biased;
         _ = cuts.changed() => {}
         _ = forward_frames(from_client, to_service, |frame| inspect_request(frame, &state, &dropped_xid)) => {}
-        _ = forward_frames(from_service, to_client, |frame| inspect_reply(frame, &dropped_xid)) => {}
+        _ = forward_frames(from_service, to_client, |frame| inspect_reply(frame, &state, &dropped_xid)) => {}
     }
 }
 
@@ -95,8 +96,9 @@ fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Op
     }
 }
 
-/// Returns whether to forward a reply.
-fn inspect_reply(frame: &[u8], dropped_xid: &Mutex<Option<i32>>) -> bool {
+/// Counts a reply's bytes, and returns whether to forward it.
+fn inspect_reply(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Option<i32>>) -> bool {
+    state.reply_bytes.fetch_add(frame.len(), Ordering::Relaxed);
     let xid = *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
     xid.is_none() || xid != int_at(frame, 4)
 }

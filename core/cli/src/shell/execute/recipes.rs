@@ -34,13 +34,16 @@ struct RecipeEntryJson<'a> {
     address: Option<&'a str>,
     /// Creation time of the znode, in milliseconds since the Unix epoch.
     since: i64,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    details: &'a str,
     #[serde(flatten)]
     data: DataJson,
 }
 
 impl CommandRunner<'_> {
     pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
-        let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES };
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES, now_ms };
         let findings = match scanner.scan(root).await? {
             Some(finding) => vec![finding],
             None => services(&scanner, root).await?,
@@ -171,6 +174,7 @@ fn entry_json<'a>(
         session: session.map(hex),
         address,
         since: entry.stat.ctime,
+        details: &entry.details,
         data: DataJson::of(&entry.data),
     }
 }
@@ -189,5 +193,7 @@ fn entry_line(entry: &RecipeEntry, root: &str, session: Option<i64>, address: Op
     }
     // Debug formatting escapes control characters, so that a payload cannot affect the terminal.
     let payload = if payload.is_empty() { payload } else { format!("  {payload:?}") };
-    format!("{:<6} {name}{session}{address}{since}{payload}", entry.role.name())
+    let details =
+        if entry.details.is_empty() { String::new() } else { format!("  ({})", entry.details.escape_debug()) };
+    format!("{:<6} {name}{session}{address}{since}{payload}{details}", entry.role.name())
 }

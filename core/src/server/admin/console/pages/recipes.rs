@@ -8,7 +8,9 @@ use maud::{Markup, Render, html};
 
 use super::super::children::AclFilteredTree;
 use super::clients::ClientLocations;
-use super::components::{ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, table};
+use super::components::{
+    ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, shorten, table,
+};
 use super::data::preview;
 use crate::inspect::recipes::{DetectedRecipe, RecipeEntry, RecipeKind, RecipeRole, RecipeScanner};
 use crate::inspect::text::duration;
@@ -19,6 +21,14 @@ use crate::server::admin::console::scan::MAX_RESULTS;
 /// Limits for inspecting one recipe, as (entries, bytes of memory): for a row of the list, and for the detail page.
 const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
+
+/// The order of the counts on a page.
+const ROLE_ORDER: [RecipeRole; 12] = {
+    use RecipeRole::{
+        Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Leads, Member, Retrying, Taken, Waits,
+    };
+    [Leads, Holds, Member, Draining, Taken, Waits, Delayed, Retrying, Done, Failed, Cancelled, DeadLetter]
+};
 
 pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let (top, kind, sort) = (request.params.path()?, request.params.text("kind"), request.params.text("sort"));
@@ -92,11 +102,13 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let detected = inspect_recipe(request, path, PAGE_LIMITS)?
         .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
     let clients = ClientLocations::of(request);
+    // Tasks are listed by name but start by priority, so they have no position.
+    let is_ordered = detected.recipe != RecipeKind::MasterWorker;
     let mut waiting = 1_usize..;
     let entries: Vec<_> = detected
         .entries
         .iter()
-        .map(|entry| (entry, if entry.role == RecipeRole::Waits { waiting.next() } else { None }))
+        .map(|entry| (entry, if is_ordered && entry.role == RecipeRole::Waits { waiting.next() } else { None }))
         .collect();
     let (shown, pager) = paged(request, &entries);
     let rows = shown.iter().map(|(entry, position)| {
@@ -107,7 +119,10 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
                     @if let Some(position) = position { " #" (position) }
                 }
             },
-            preview(&entry.data),
+            html! {
+                (preview(&entry.data))
+                @if !entry.details.is_empty() { br; small title=(entry.details) { (shorten(&entry.details, 120)) } }
+            },
             owner(entry).map(session_link).unwrap_or_default(),
             owner(entry).map(|session| clients.origin(session)).unwrap_or_default(),
             ago(request, entry.stat.ctime),
@@ -144,7 +159,8 @@ fn inspect_recipe(
     (max_entries, budget): (usize, usize),
 ) -> Result<Option<DetectedRecipe>, ConsoleError> {
     let znodes = AclFilteredTree { request, budget: Cell::new(budget) };
-    tokio::runtime::Handle::current().block_on(RecipeScanner { znodes: &znodes, max_entries }.scan(path))
+    tokio::runtime::Handle::current()
+        .block_on(RecipeScanner { znodes: &znodes, max_entries, now_ms: request.now_ms }.scan(path))
 }
 
 fn holder(detected: &DetectedRecipe) -> Option<&RecipeEntry> {
@@ -169,7 +185,7 @@ fn counts(detected: &DetectedRecipe) -> Markup {
         matches!(role, RecipeRole::Waits | RecipeRole::Member) && detected.recipe != RecipeKind::MasterWorker
     });
     html! {
-        @for role in [RecipeRole::Leads, RecipeRole::Holds, RecipeRole::Member, RecipeRole::Taken, RecipeRole::Waits, RecipeRole::Done] {
+        @for role in ROLE_ORDER {
             @let read = detected.entries.iter().filter(|entry| entry.role == role).count();
             @let count = read + if rest == Some(role) { detected.more } else { 0 };
             @let (tone, label) = style(role);
@@ -187,7 +203,11 @@ fn style(role: RecipeRole) -> (&'static str, &'static str) {
         RecipeRole::Waits => ("warn", "waiting"),
         RecipeRole::Member => ("info", "present"),
         RecipeRole::Taken => ("good", "taken"),
-        RecipeRole::Done => ("", "done"),
+        RecipeRole::Draining | RecipeRole::Retrying => ("warn", role.name()),
+        RecipeRole::Delayed => ("info", role.name()),
+        RecipeRole::Done | RecipeRole::Cancelled => ("", role.name()),
+        RecipeRole::Failed => ("bad", role.name()),
+        RecipeRole::DeadLetter => ("bad", "in dead letters"),
     }
 }
 

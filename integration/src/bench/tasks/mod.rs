@@ -1,0 +1,215 @@
+//! Measures the master-worker recipe with empty tasks, beside Celery on Redis and beside an older build.
+//!
+//! The systems take turns within each round, so that a change in the machine's speed affects all of them.
+
+pub mod peer;
+pub mod system;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use self::system::{BacklogRound, JobSystem, WORKERS};
+use crate::TestResult;
+use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
+
+/// Minimum ratio of Menagerie's rate to Celery's, at the first backlog.
+const MIN_CELERY_RATIO: f64 = 10.0;
+/// Minimum ratio of the rate at any other backlog to the rate at the first.
+const MIN_BACKLOG_RATIO: f64 = 0.8;
+const MAX_REQUESTS_PER_TASK: f64 = 4.0;
+const MAX_REPLY_BYTES_PER_TASK: f64 = 2_000.0;
+/// Number of tasks in each system's unmeasured first round.
+const WARM_UP_TASKS: usize = 500;
+
+/// The options of `harness task-rate`.
+#[derive(Debug, clap::Args)]
+pub struct TaskRateOptions {
+    /// The numbers of waiting tasks, separated by commas; Celery runs only the first
+    #[arg(long, value_delimiter = ',', default_value = "10000,100000")]
+    backlogs: Vec<usize>,
+    /// The number of rounds
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// The number of tasks per round that measure the latency of an idle system
+    #[arg(long, default_value_t = 200)]
+    idle_tasks: usize,
+    /// A Python that has Celery and its Redis client; by default, they are installed into a temporary folder
+    #[arg(long, value_name = "FILE")]
+    python: Option<PathBuf>,
+    /// Leave out Celery
+    #[arg(long, conflicts_with = "python")]
+    no_celery: bool,
+    /// A folder with the programs `menagerie` and `harness` of another build, whose idle latency is the target
+    #[arg(long, value_name = "FOLDER")]
+    baseline: Option<PathBuf>,
+}
+
+/// One system, and its measurements in the order of the rounds.
+struct Contender {
+    name: &'static str,
+    system: JobSystem,
+    /// Each number of tasks that the system runs, with its rounds.
+    backlogs: Vec<(usize, Vec<BacklogRound>)>,
+    /// The median idle latency of each round, in milliseconds.
+    latencies: Samples,
+}
+
+/// One value for each round.
+#[derive(Debug, Default)]
+struct Samples(Vec<f64>);
+
+/// Runs the benchmark, and prints the measurements and their comparison with the targets.
+///
+/// # Errors
+/// Fails if a process fails, or if a target is missed.
+pub fn run(options: &TaskRateOptions) -> TestResult {
+    // Build the server with the same profile as this program.
+    let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
+    let menagerie = JobSystem::menagerie(binary(profile)?, &std::env::current_exe()?)?;
+    let mut menagerie = Contender::new("Menagerie", menagerie, &options.backlogs)?;
+    let mut celery = None;
+    if !options.no_celery {
+        let system = JobSystem::celery(options.python.as_deref())?;
+        celery = Some(Contender::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
+    }
+    let mut baseline = None;
+    if let Some(folder) = &options.baseline {
+        let folder = folder.canonicalize()?;
+        let system = JobSystem::menagerie(MenagerieBinary::at(folder.join("menagerie")), &folder.join("harness"))?;
+        baseline = Some(Contender::new("baseline", system, &[])?);
+    }
+    let mut all: Vec<_> = [Some(&mut menagerie), baseline.as_mut(), celery.as_mut()].into_iter().flatten().collect();
+    for round in 1..=options.rounds {
+        eprintln!("round {round} of {}", options.rounds);
+        all.iter_mut().try_for_each(|contender| contender.measure_latency(options.idle_tasks))?;
+        all.iter_mut().try_for_each(|contender| contender.measure_backlogs())?;
+    }
+    println!("empty tasks, {WORKERS} workers; median (minimum - maximum) of {} rounds", options.rounds);
+    for contender in all {
+        contender.print();
+    }
+    println!("\ntargets; each ratio is taken within a round");
+    match check_targets(&menagerie, celery.as_ref(), baseline.as_ref()) {
+        0 => Ok(()),
+        missed => Err(format!("{missed} targets were missed").into()),
+    }
+}
+
+/// Prints one line for each target, and returns the number of missed targets.
+fn check_targets(menagerie: &Contender, celery: Option<&Contender>, baseline: Option<&Contender>) -> usize {
+    let mut missed = 0;
+    let mut check = |name: String, samples: Samples, target: &str, limit: f64| {
+        let is_met = if target == ">=" { samples.median() >= limit } else { samples.median() <= limit };
+        println!("  {name:<44}{samples:.2}  {target} {limit}  {}", if is_met { "met" } else { "MISSED" });
+        missed += usize::from(!is_met);
+    };
+    for (index, (tasks, _)) in menagerie.backlogs.iter().enumerate() {
+        for (span, rate) in [("drain", drain_rate as Metric), ("submit and drain", total_rate)] {
+            let rates = menagerie.samples(index, rate);
+            if index > 0 {
+                let name = format!("{tasks} / first backlog, {span}");
+                check(name, rates.divided_by(&menagerie.samples(0, rate)), ">=", MIN_BACKLOG_RATIO);
+            } else if let Some(celery) = celery {
+                let name = format!("Menagerie / Celery, {span}");
+                check(name, rates.divided_by(&celery.samples(0, rate)), ">=", MIN_CELERY_RATIO);
+            }
+        }
+        check(format!("requests per task at {tasks}"), menagerie.samples(index, requests), "<=", MAX_REQUESTS_PER_TASK);
+        let bytes = menagerie.samples(index, reply_bytes);
+        check(format!("reply and event bytes per task at {tasks}"), bytes, "<=", MAX_REPLY_BYTES_PER_TASK);
+    }
+    if let Some(baseline) = baseline {
+        check(
+            "Menagerie / baseline, idle latency".to_owned(),
+            menagerie.latencies.divided_by(&baseline.latencies),
+            "<=",
+            1.0,
+        );
+    }
+    missed
+}
+
+/// Derives a figure from a number of tasks and their round.
+type Metric = fn(f64, &BacklogRound) -> f64;
+
+fn submit_rate(tasks: f64, round: &BacklogRound) -> f64 {
+    tasks / round.submit.as_secs_f64()
+}
+
+fn drain_rate(tasks: f64, round: &BacklogRound) -> f64 {
+    tasks / round.drain.as_secs_f64()
+}
+
+fn total_rate(tasks: f64, round: &BacklogRound) -> f64 {
+    tasks / (round.submit + round.drain).as_secs_f64()
+}
+
+fn requests(tasks: f64, round: &BacklogRound) -> f64 {
+    round.requests as f64 / tasks
+}
+
+fn reply_bytes(tasks: f64, round: &BacklogRound) -> f64 {
+    round.reply_bytes as f64 / tasks
+}
+
+impl Contender {
+    /// Warms up `system`.
+    fn new(name: &'static str, mut system: JobSystem, backlogs: &[usize]) -> TestResult<Self> {
+        system.idle_latencies(10)?;
+        if !backlogs.is_empty() {
+            system.run_backlog(WARM_UP_TASKS)?;
+        }
+        let backlogs = backlogs.iter().map(|tasks| (*tasks, Vec::new())).collect();
+        Ok(Contender { name, system, backlogs, latencies: Samples::default() })
+    }
+
+    fn measure_latency(&mut self, tasks: usize) -> TestResult {
+        self.latencies.0.push(Samples(self.system.idle_latencies(tasks)?).median());
+        Ok(())
+    }
+
+    fn measure_backlogs(&mut self) -> TestResult {
+        for (tasks, rounds) in &mut self.backlogs {
+            rounds.push(self.system.run_backlog(*tasks)?);
+        }
+        Ok(())
+    }
+
+    fn samples(&self, backlog: usize, metric: Metric) -> Samples {
+        let (tasks, rounds) = &self.backlogs[backlog];
+        Samples(rounds.iter().map(|round| metric(*tasks as f64, round)).collect())
+    }
+
+    fn print(&self) {
+        println!("\n{}\n  {:<44}{:.2}", self.name, "idle, submit to result, ms", self.latencies);
+        for (index, (tasks, _)) in self.backlogs.iter().enumerate() {
+            let spans = [("submit", submit_rate as Metric), ("drain", drain_rate), ("submit and drain", total_rate)];
+            for (span, rate) in spans {
+                println!("  {:<44}{:.0}", format!("backlog {tasks}, {span}, tasks/s"), self.samples(index, rate));
+            }
+        }
+    }
+}
+
+impl Samples {
+    /// Returns NaN if there are no values, which meets no target.
+    fn median(&self) -> f64 {
+        let mut sorted = self.0.clone();
+        sorted.sort_by(f64::total_cmp);
+        let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
+        f64::midpoint(at(sorted.len().saturating_sub(1) / 2), at(sorted.len() / 2))
+    }
+
+    fn divided_by(&self, other: &Samples) -> Samples {
+        Samples(self.0.iter().zip(&other.0).map(|(value, divisor)| value / divisor).collect())
+    }
+}
+
+/// Prints the median, the minimum and the maximum with the formatter's precision.
+impl fmt::Display for Samples {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let digits = f.precision().unwrap_or(0);
+        let [min, max] = [f64::min, f64::max].map(|pick| self.0.iter().copied().fold(f64::NAN, pick));
+        write!(f, "{:>9.digits$} ({min:.digits$} - {max:.digits$})", self.median())
+    }
+}

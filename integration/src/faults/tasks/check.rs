@@ -1,0 +1,225 @@
+//! The behaviour of each task, and the check of the journal against it.
+
+use std::collections::BTreeMap;
+
+use menagerie_recipes::master_worker::TaskKind;
+use serde::{Deserialize, Serialize};
+
+use super::journal::{JournalEntry, TaskOutcome};
+
+/// The `max_attempts` of every task.
+pub const MAX_ATTEMPTS: u32 = 3;
+/// Maximum number of workers that a poison task may abort. Deaths that it shares with other tasks do not count as
+/// attempts.
+const MAX_POISON_STARTS: usize = MAX_ATTEMPTS as usize + 2;
+/// Number of poison tasks in a large run. Each costs several session timeouts.
+const MAX_POISON_TASKS: u32 = 20;
+/// Part of the error of an attempt whose worker died.
+const WORKER_DEATH: &str = "worker died";
+
+/// A task's input: its number and its behaviour.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct ChaosTask(pub(super) u32, pub(super) TaskBehavior);
+
+impl TaskKind for ChaosTask {
+    const NAME: &str = "chaos";
+    /// The value, and the id of the worker process.
+    type Output = (u64, u32);
+}
+
+impl ChaosTask {
+    /// Returns task `number` of a run of `tasks` tasks.
+    pub(super) fn of(number: u32, tasks: u32) -> Self {
+        ChaosTask(number, TaskBehavior::of(number, tasks))
+    }
+}
+
+/// What a task's handler and its submitter do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TaskBehavior {
+    /// Returns at once.
+    Succeeds,
+    /// Returns after a while, so that faults find running tasks.
+    Slow,
+    /// Fails its first attempt only.
+    Flaky,
+    /// Fails every attempt.
+    Fails,
+    /// Fails with a permanent error.
+    FailsPermanently,
+    /// Panics in every attempt.
+    Panics,
+    /// Runs into its timeout in every attempt.
+    Hangs,
+    /// Aborts the worker's process.
+    Poison,
+    /// Is cancelled during a long delay.
+    CancelledWaiting,
+    /// Never returns, and is cancelled once it runs.
+    CancelledRunning,
+    /// Returns at once, and is cancelled right after its submit.
+    CancelledRacing,
+}
+
+impl TaskBehavior {
+    /// Returns the behaviour of task `number` in a run of `tasks` tasks.
+    pub fn of(number: u32, tasks: u32) -> Self {
+        let poison_interval = (tasks / MAX_POISON_TASKS).max(500);
+        match number % 100 {
+            _ if number % poison_interval == 50 => Self::Poison,
+            1 => Self::Slow,
+            11 => Self::Flaky,
+            21 => Self::Fails,
+            31 => Self::FailsPermanently,
+            41 => Self::Panics,
+            51 => Self::Hangs,
+            61 => Self::CancelledWaiting,
+            71 => Self::CancelledRunning,
+            81 => Self::CancelledRacing,
+            _ => Self::Succeeds,
+        }
+    }
+
+    /// Returns true if the client cancels the task.
+    pub fn is_cancelled(self) -> bool {
+        matches!(self, Self::CancelledWaiting | Self::CancelledRunning | Self::CancelledRacing)
+    }
+
+    /// Returns a part of the error with which every attempt of task `number` ends, or `None` if the task is innocent.
+    pub fn error(self, number: u32) -> Option<String> {
+        match self {
+            Self::Fails | Self::FailsPermanently | Self::Panics => Some(format!("planned error of task {number}.")),
+            Self::Hangs => Some("timed out".to_owned()),
+            Self::Poison => Some(WORKER_DEATH.to_owned()),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the correct result of task `number`.
+pub fn expected_value(number: u32) -> u64 {
+    u64::from(number).pow(2)
+}
+
+/// The journal's entries for one task.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TaskLog {
+    pub(super) name: Option<String>,
+    /// The names of further tasks with the same number.
+    duplicates: Vec<String>,
+    /// The id of the worker process of each start.
+    starts: Vec<u32>,
+    pub(super) outcomes: Vec<TaskOutcome>,
+    pub(super) is_collected: bool,
+}
+
+/// The state of a run according to its journal.
+#[derive(Debug)]
+pub struct TaskLedger {
+    pub(super) tasks: Vec<TaskLog>,
+    pub(super) released: u32,
+    /// Number of tasks with an outcome.
+    pub(super) finished: u32,
+    pub(super) collected: u32,
+    /// The process id of the last elected master.
+    pub(super) master: Option<u32>,
+}
+
+impl TaskLedger {
+    /// Creates the ledger for a run of `tasks` tasks.
+    pub fn new(tasks: u32) -> Self {
+        TaskLedger {
+            tasks: vec![TaskLog::default(); tasks as usize],
+            released: 0,
+            finished: 0,
+            collected: 0,
+            master: None,
+        }
+    }
+
+    /// Applies entries in the journal's order.
+    pub fn apply(&mut self, entries: impl IntoIterator<Item = JournalEntry>) {
+        for entry in entries {
+            match entry {
+                JournalEntry::Released(tasks) => self.released = tasks,
+                JournalEntry::Elected(pid) => self.master = Some(pid),
+                JournalEntry::Submitted(task, name) => {
+                    let log = &mut self.tasks[task as usize];
+                    log.duplicates.extend(log.name.replace(name));
+                }
+                JournalEntry::Started(task, pid) => self.tasks[task as usize].starts.push(pid),
+                JournalEntry::Observed(task, outcome) => {
+                    self.finished += u32::from(self.tasks[task as usize].outcomes.is_empty());
+                    self.tasks[task as usize].outcomes.push(outcome);
+                }
+                JournalEntry::Collected(task) => {
+                    let was_collected = std::mem::replace(&mut self.tasks[task as usize].is_collected, true);
+                    self.collected += u32::from(!was_collected);
+                }
+            }
+        }
+    }
+
+    /// Describes each task that does not have exactly one outcome, or has the wrong one.
+    pub fn violations(&self) -> Vec<String> {
+        let describe = |(number, behavior, log): (u32, TaskBehavior, &TaskLog)| {
+            check_task(number, behavior, log)
+                .err()
+                .map(|problem| format!("task {number} ({behavior:?}) {problem}: {log:?}"))
+        };
+        self.iter().filter_map(describe).collect()
+    }
+
+    /// Returns a table of the numbers of tasks and of handler starts, by behaviour and outcome.
+    pub(super) fn summary(&self) -> String {
+        let mut rows = BTreeMap::<_, (usize, usize)>::new();
+        for (_, behavior, log) in self.iter() {
+            let outcome = match log.outcomes.first() {
+                Some(TaskOutcome::Succeeded { .. }) => "done",
+                Some(TaskOutcome::Failed { .. }) => "dead letter",
+                Some(TaskOutcome::Cancelled) => "cancelled",
+                Some(TaskOutcome::Missing) | None => "none",
+            };
+            let (tasks, starts) = rows.entry((behavior, outcome)).or_default();
+            (*tasks, *starts) = (*tasks + 1, *starts + log.starts.len());
+        }
+        let mut lines = vec![format!("{:<18}{:<12}{:>8}{:>8}", "behaviour", "outcome", "tasks", "starts")];
+        for ((behavior, outcome), (tasks, starts)) in rows {
+            lines.push(format!("{:<18}{outcome:<12}{tasks:>8}{starts:>8}", format!("{behavior:?}")));
+        }
+        lines.join("\n")
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (u32, TaskBehavior, &TaskLog)> {
+        let total = self.tasks.len() as u32;
+        (0..).zip(&self.tasks).map(move |(number, log)| (number, TaskBehavior::of(number, total), log))
+    }
+}
+
+fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog) -> Result<(), &'static str> {
+    use TaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};
+    let require = |condition: bool, problem| if condition { Ok(()) } else { Err(problem) };
+    require(log.duplicates.is_empty(), "was created twice")?;
+    let outcome = log.outcomes.first().ok_or("has no outcome")?;
+    require(log.outcomes.iter().all(|other| other == outcome), "has two outcomes")?;
+    require(log.is_collected, "was not collected")?;
+    let error = behavior.error(number);
+    match outcome {
+        TaskOutcome::Missing => Err("was lost"),
+        TaskOutcome::Succeeded { value, pid } => {
+            require(error.is_none() && !matches!(behavior, CancelledWaiting | CancelledRunning), "must not succeed")?;
+            require(*value == expected_value(number) && log.starts.contains(pid), "has a wrong result")
+        }
+        TaskOutcome::Failed { attempts, message } => {
+            let error = error.ok_or("is innocent, but went to the dead letters")?;
+            require(message.contains(&error) || message.contains(WORKER_DEATH), "has a wrong error")?;
+            require(behavior == FailsPermanently || *attempts >= MAX_ATTEMPTS, "had too few attempts")?;
+            require(log.starts.len() <= *attempts as usize, "started more often than its attempt count says")?;
+            require(behavior != Poison || log.starts.len() <= MAX_POISON_STARTS, "aborted too many workers")
+        }
+        TaskOutcome::Cancelled => {
+            require(behavior.is_cancelled(), "must not be cancelled")?;
+            require(behavior != CancelledWaiting || log.starts.is_empty(), "started during its delay")
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Runs the master-worker recipe as separate processes, while workers, masters, the client and the leading server are
+//! killed and paused.
+//!
+//! Some tasks fail, panic, hang, are cancelled or abort their worker. Every task must have exactly one outcome, which
+//! must fit its [behaviour](check::TaskBehavior), and no znode may remain. [`run::run`] is the entry point.
+
+pub mod check;
+mod client;
+mod cluster;
+pub mod journal;
+pub mod peer;
+pub mod run;

@@ -1,0 +1,122 @@
+//! The child processes of the test: masters, workers and the client. Each runs until its standard input is closed.
+
+use std::future::pending;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, process, thread};
+
+use futures_util::FutureExt;
+use menagerie_core::client::Client;
+use menagerie_recipes::HandlerError;
+use menagerie_recipes::master_worker::{Master, MasterEvent, TaskContext, Worker};
+use rustix::process::{Resource, Rlimit, setrlimit};
+use tokio::sync::oneshot;
+use tracing::{Instrument, warn};
+
+use super::check::{ChaosTask, TaskBehavior, expected_value};
+use super::client::ChaosClient;
+use super::journal::{Journal, JournalEntry};
+use crate::TestResult;
+
+/// The session timeout of every peer.
+pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the master keeps the submit receipts of a killed client. Tasks set their own, much longer limit.
+const RECEIPT_TTL: Duration = Duration::from_secs(15);
+const WORKER_CONCURRENCY: usize = 64;
+const SLOW_TASK_DURATION: Duration = Duration::from_millis(300);
+/// The task whose result is wrong with `--plant-bugs`.
+const PLANTED_WRONG_RESULT: u32 = 2;
+
+/// The part that a child process plays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum PeerRole {
+    Master,
+    Worker,
+    Client,
+}
+
+/// The arguments of `harness task-chaos-peer`.
+#[derive(Debug, clap::Args)]
+pub struct ChaosPeerArgs {
+    role: PeerRole,
+    #[arg(long)]
+    hosts: String,
+    #[arg(long)]
+    tasks: u32,
+    #[arg(long)]
+    plant_bugs: bool,
+}
+
+/// Runs one child process. The journal is in its working directory.
+///
+/// # Panics
+/// Panics if the runtime cannot be created.
+#[tokio::main(flavor = "current_thread")]
+pub async fn run(args: &ChaosPeerArgs) -> TestResult {
+    tracing_subscriber::fmt().with_ansi(false).init();
+    // Poison tasks must not leave core dumps.
+    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
+    play_role(args).instrument(tracing::info_span!("peer", role = ?args.role, pid = process::id())).await
+}
+
+async fn play_role(args: &ChaosPeerArgs) -> TestResult {
+    let (sender, closed) = oneshot::channel();
+    thread::spawn(move || sender.send(io::stdin().lines().count()));
+    let closed = closed.shared();
+    let client = loop {
+        match Client::builder().hosts(&args.hosts).session_timeout(SESSION_TIMEOUT).connect().await {
+            Err(error) if closed.clone().now_or_never().is_none() => warn!(%error, "cannot connect; retrying"),
+            connected => break connected?,
+        }
+    };
+    let (journal, plant_bugs) = (Arc::new(Journal::open(Path::new("."))?), args.plant_bugs);
+    match args.role {
+        PeerRole::Master => {
+            let on_event = move |event| {
+                if matches!(event, MasterEvent::Elected { .. })
+                    && let Err(error) = journal.record(&JournalEntry::Elected(process::id()))
+                {
+                    warn!(%error, "cannot write to the journal");
+                }
+            };
+            Master::new().on(&client).result_ttl(RECEIPT_TTL).on_event(on_event).run_until(closed).await?;
+        }
+        PeerRole::Worker => {
+            let handler = async move |task, context| handle(task, &context, &journal, plant_bugs).await;
+            Worker::new().on(&client).concurrency(WORKER_CONCURRENCY).handle(handler).run_until(closed).await?;
+        }
+        PeerRole::Client => {
+            let submitter = ChaosClient::new(&client, journal, args.tasks, plant_bugs);
+            tokio::select! {
+                end = submitter.run() => end?,
+                _ = closed => {}
+            }
+        }
+    }
+    Ok(client.close().await?)
+}
+
+async fn handle(
+    ChaosTask(number, behavior): ChaosTask,
+    context: &TaskContext,
+    journal: &Journal,
+    plant_bugs: bool,
+) -> Result<(u64, u32), HandlerError> {
+    journal.record(&JournalEntry::Started(number, process::id()))?;
+    let error = behavior.error(number).unwrap_or_default();
+    match behavior {
+        TaskBehavior::Slow => tokio::time::sleep(SLOW_TASK_DURATION).await,
+        TaskBehavior::Flaky if context.attempt() == 1 => return Err("the first attempt fails".into()),
+        TaskBehavior::Fails => return Err(error.into()),
+        TaskBehavior::FailsPermanently => return Err(HandlerError::permanent(error)),
+        TaskBehavior::Panics => std::panic::resume_unwind(Box::new(error)),
+        TaskBehavior::Poison => process::abort(),
+        TaskBehavior::Hangs | TaskBehavior::CancelledRunning => {
+            context.progress(0.5);
+            pending::<()>().await;
+        }
+        _ => {}
+    }
+    Ok((expected_value(number) + u64::from(plant_bugs && number == PLANTED_WRONG_RESULT), process::id()))
+}

@@ -1,0 +1,67 @@
+//! Graceful shutdown of a consumer of jobs, within a bounded time even if no server responds.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::common::error::Error;
+use crate::common::shutdown::ShutdownSignal;
+
+/// How long running handlers may take to finish by default. It leaves time to hand their jobs back within the 30
+/// seconds that Kubernetes allows after `SIGTERM`.
+pub(crate) const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(20);
+
+/// How long each of the last steps of a shutdown waits for a server.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A consumer of jobs that [`run_and_drain`] can shut down.
+pub(crate) trait Drainable {
+    /// Processes jobs. After `stop_taking`, returns once every job is finished or handed back. Must be cancel safe.
+    fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Stops taking jobs, and marks the jobs that have not started to be handed back.
+    fn stop_taking(&mut self);
+
+    /// Returns `true` if a handler is running or its outcome is not stored yet.
+    fn has_started_jobs(&self) -> bool;
+
+    /// Cancels the running handlers, and marks their jobs to be handed back.
+    fn cancel_running(&mut self);
+}
+
+/// Runs `consumer` until `shutdown`, and then drains it. Returns at most `grace_period` plus [`FLUSH_TIMEOUT`] later.
+pub(crate) async fn run_and_drain(
+    consumer: &mut impl Drainable,
+    shutdown: &ShutdownSignal,
+    grace_period: Duration,
+) -> Result<(), Error> {
+    if let Some(end) = shutdown.run_until_requested(consumer.run()).await {
+        return end;
+    }
+    consumer.stop_taking();
+    if consumer.has_started_jobs() {
+        if let Ok(end) = timeout(grace_period, consumer.run()).await {
+            return end;
+        }
+        warn!(?grace_period, "grace period elapsed; cancelling the running handlers");
+        consumer.cancel_running();
+    }
+    timeout(FLUSH_TIMEOUT, consumer.run()).await.unwrap_or_else(|_| {
+        warn!("no server confirmed the shutdown; unfinished jobs run again after the session ends");
+        Ok(())
+    })
+}
+
+/// Awaits `cleanup`, but for at most [`FLUSH_TIMEOUT`] once shutdown is requested. Returns `None` on a timeout.
+pub(crate) async fn flush<T>(shutdown: &ShutdownSignal, cleanup: impl Future<Output = T>) -> Option<T> {
+    let deadline = async {
+        shutdown.requested().await;
+        sleep(FLUSH_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        done = cleanup => Some(done),
+        () = deadline => None,
+    }
+}

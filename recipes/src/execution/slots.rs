@@ -1,0 +1,99 @@
+//! The limit on concurrent handlers, which also counts blocking handlers that cannot be stopped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::FutureExt;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::coop::unconstrained;
+use tracing::{Span, warn};
+
+use super::attempt::panic_error;
+use super::error::HandlerError;
+
+/// A fixed number of slots. Each running handler occupies one.
+#[derive(Debug)]
+pub(crate) struct HandlerSlots {
+    permits: Arc<Semaphore>,
+    abandoned: watch::Sender<usize>,
+}
+
+/// An occupied slot. Dropping it frees the slot.
+#[derive(Debug)]
+pub(crate) struct HandlerSlot {
+    _permit: Option<OwnedSemaphorePermit>,
+    abandoned: watch::Sender<usize>,
+    is_abandoned: AtomicBool,
+}
+
+impl HandlerSlots {
+    pub(crate) fn new(concurrency: usize) -> Self {
+        let permits = Arc::new(Semaphore::new(concurrency.min(Semaphore::MAX_PERMITS)));
+        HandlerSlots { permits, abandoned: watch::Sender::new(0) }
+    }
+
+    /// Returns a future for the next free slot. Slots are granted in the order of the calls, not of the first polls.
+    pub(crate) fn acquire(&self) -> impl Future<Output = HandlerSlot> + Send + use<> {
+        let mut waiting = Box::pin(unconstrained(Arc::clone(&self.permits).acquire_owned()));
+        // The first poll joins the semaphore's queue.
+        let granted = waiting.as_mut().now_or_never();
+        let abandoned = self.abandoned.clone();
+        async move {
+            let permit = match granted {
+                Some(permit) => permit,
+                None => waiting.await,
+            };
+            // The semaphore is never closed, so there always is a permit.
+            HandlerSlot { _permit: permit.ok(), abandoned, is_abandoned: AtomicBool::new(false) }
+        }
+    }
+
+    /// Subscribes to the number of slots whose blocking handler timed out or was cancelled, but has not returned.
+    pub(crate) fn abandoned(&self) -> watch::Receiver<usize> {
+        self.abandoned.subscribe()
+    }
+}
+
+impl HandlerSlot {
+    /// Runs `handler` on tokio's blocking pool, in the current span.
+    ///
+    /// # Cancel safety
+    /// A thread cannot be stopped. If the future is dropped, the slot counts as abandoned until `handler` returns.
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        self,
+        handler: impl FnOnce() -> Result<T, HandlerError> + Send + 'static,
+    ) -> Result<T, HandlerError> {
+        let (slot, span) = (Arc::new(self), Span::current());
+        let mut guard = AbandonOnDrop(Some(Arc::clone(&slot)));
+        let joined = tokio::task::spawn_blocking(move || {
+            let _slot = slot;
+            span.in_scope(handler)
+        })
+        .await;
+        drop(guard.0.take());
+        joined.unwrap_or_else(|error| match error.try_into_panic() {
+            Ok(panic) => Err(panic_error(&*panic)),
+            Err(error) => Err(error.into()),
+        })
+    }
+}
+
+impl Drop for HandlerSlot {
+    fn drop(&mut self) {
+        if *self.is_abandoned.get_mut() {
+            self.abandoned.send_modify(|count| *count -= 1);
+        }
+    }
+}
+
+struct AbandonOnDrop(Option<Arc<HandlerSlot>>);
+
+impl Drop for AbandonOnDrop {
+    fn drop(&mut self) {
+        if let Some(slot) = &self.0 {
+            warn!("blocking handler cannot be stopped; its slot stays occupied until it returns");
+            slot.is_abandoned.store(true, Ordering::Relaxed);
+            slot.abandoned.send_modify(|count| *count += 1);
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Reads and writes for many tasks in one request, within the size limits of the client and the server.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Error, MultiBuilder, MultiOutcome, MultiReadOutcome, Version};
+use menagerie_core::wire::{CreateMode, ErrorCode, Stat};
+use tokio::time::{Instant, sleep};
+
+use crate::common::error::is_session_over;
+use crate::common::retry::RETRY_DELAY;
+
+/// The maximum number of items in one multi. An item is the list of operations for one task.
+pub(super) const MAX_WRITE_ITEMS: usize = 256;
+/// The size at which a multi takes no more items. A single item may be larger.
+const MAX_WRITE_BYTES: usize = 256 << 10;
+/// The estimated encoded size of an operation without its path and data.
+const OP_OVERHEAD_BYTES: usize = 48;
+/// How long a lowered byte limit applies. The connection losses that lowered it may have had another cause.
+const LOWERED_LIMIT_TIMEOUT: Duration = Duration::from_mins(1);
+/// A server closes the connection on a request above its `jute.maxbuffer`, and reports no error. A request counts as
+/// too large after this many consecutive connection losses.
+const MAX_LOSSES: u32 = 3;
+/// The request size that every server is assumed to accept.
+const MIN_SERVER_LIMIT_BYTES: usize = 4096;
+
+/// The maximum number of znodes in one read, which also bounds the reply if their sizes come as a surprise.
+pub(super) const MAX_READ_ITEMS: usize = 64;
+/// The reply size to aim for, given the size of the znodes in the previous reply.
+const TARGET_REPLY_BYTES: usize = 2 << 20;
+
+/// One operation of a multi.
+#[derive(Debug, Clone)]
+pub(super) enum Op {
+    Check(String, Version),
+    Create(String, Bytes),
+    CreateSequential(String, Bytes),
+    Set(String, Bytes, Version),
+    Delete(String),
+}
+
+impl Op {
+    fn size(&self) -> usize {
+        OP_OVERHEAD_BYTES
+            + match self {
+                Op::Check(path, _) | Op::Delete(path) => path.len(),
+                Op::Create(path, data) | Op::CreateSequential(path, data) | Op::Set(path, data, _) => {
+                    path.len() + data.len()
+                }
+            }
+    }
+
+    fn add_to(&self, multi: MultiBuilder) -> MultiBuilder {
+        match self {
+            Op::Check(path, version) => multi.check(path, *version),
+            Op::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
+            Op::CreateSequential(path, data) => multi.create(path, data.clone(), CreateMode::PersistentSequential),
+            Op::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
+            Op::Delete(path) => multi.delete(path, Version::Any),
+        }
+    }
+}
+
+fn size_of_ops(ops: &[Op]) -> usize {
+    ops.iter().map(Op::size).sum()
+}
+
+/// The result of one multi. Except for `Committed` and `Unknown`, nothing was applied.
+#[derive(Debug)]
+pub(super) enum BatchOutcome {
+    Committed(Vec<MultiOutcome>),
+    /// The server rejected operation `op` of the prefix.
+    PrefixRejected {
+        op: usize,
+        error: Error,
+    },
+    /// The server rejected operation `op` of item `item`. The other items can be sent again.
+    Rejected {
+        item: usize,
+        op: usize,
+        error: Error,
+    },
+    /// The first item is too large even by itself. The value describes the limit.
+    TooLarge(String),
+    /// The items can be sent again, possibly in smaller batches.
+    Retry,
+    /// The reply was lost.
+    Unknown(Error),
+}
+
+/// Sends multis, and adapts their size to earlier failures.
+///
+/// A rejection halves the number of items and a success doubles it, so the work that rejections waste is linear in the
+/// number of items.
+#[derive(Debug)]
+pub(super) struct BatchWriter {
+    max_items: usize,
+    /// A byte limit below [`MAX_WRITE_BYTES`], and the time at which it was set.
+    lowered: Option<(usize, Instant)>,
+    largest_accepted: usize,
+    /// The number of consecutive requests whose connection was lost.
+    losses: u32,
+    /// The size of the last item that was lost in a request of its own, and the number of times in a row.
+    lost_alone: (usize, u32),
+}
+
+impl BatchWriter {
+    pub(super) fn new() -> Self {
+        let largest_accepted = MIN_SERVER_LIMIT_BYTES;
+        BatchWriter { max_items: MAX_WRITE_ITEMS, lowered: None, largest_accepted, losses: 0, lost_alone: (0, 0) }
+    }
+
+    pub(super) fn max_items(&self) -> usize {
+        self.max_items
+    }
+
+    /// Returns the leading items that fit into one multi. The first item always fits.
+    pub(super) fn fit<'a>(&self, items: impl IntoIterator<Item = &'a [Op]>) -> Vec<&'a [Op]> {
+        let lowered = self.lowered.filter(|(_, since)| since.elapsed() < LOWERED_LIMIT_TIMEOUT);
+        let max_bytes = lowered.map_or(MAX_WRITE_BYTES, |(bytes, _)| bytes);
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for item in items.into_iter().take(self.max_items) {
+            bytes += size_of_ops(item);
+            if bytes > max_bytes && !batch.is_empty() {
+                break;
+            }
+            batch.push(item);
+        }
+        batch
+    }
+
+    /// Sends `prefix` and `items` as one multi. After `Unknown`, the caller must check whether the items were applied
+    /// before it sends them again.
+    ///
+    /// # Errors
+    /// Fails if `client` has ended, or if the server rejects a multi without items as a whole. Nothing was applied.
+    pub(super) async fn commit(
+        &mut self,
+        client: &Client,
+        prefix: &[Op],
+        items: &[&[Op]],
+    ) -> Result<BatchOutcome, Error> {
+        let alone = if let [item] = items { Some(size_of_ops(item)) } else { None };
+        if alone == Some(self.lost_alone.0) && self.lost_alone.1 >= MAX_LOSSES {
+            self.lost_alone = (0, 0);
+            return Ok(BatchOutcome::TooLarge(format!(
+                "the server closed the connection {MAX_LOSSES} times, probably because of its jute.maxbuffer"
+            )));
+        }
+        let (mut multi, mut bytes) = (client.multi(), 0);
+        for op in prefix.iter().chain(items.iter().copied().flatten()) {
+            (multi, bytes) = (op.add_to(multi), bytes + op.size());
+        }
+        let result = multi.commit().await;
+        if !result.as_ref().is_err_and(Error::may_have_applied) {
+            (self.losses, self.lost_alone) = (0, (0, 0));
+        }
+        let error = match result {
+            Ok(outcomes) => {
+                self.max_items = (self.max_items * 2).min(MAX_WRITE_ITEMS);
+                self.largest_accepted = self.largest_accepted.max(bytes);
+                return Ok(BatchOutcome::Committed(outcomes));
+            }
+            Err(error) => error,
+        };
+        if error.may_have_applied() {
+            self.record_loss(bytes, alone);
+            return Ok(BatchOutcome::Unknown(error));
+        }
+        if is_session_over(&error) && !error.is_retryable() {
+            return Err(error);
+        }
+        if let Some((index, _)) = error.multi_failure() {
+            return Ok(self.locate_rejection(index, prefix.len(), items, error));
+        }
+        if error.is_retryable() {
+            sleep(RETRY_DELAY).await;
+            return Ok(BatchOutcome::Retry);
+        }
+        let is_too_large = matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError));
+        match items.len() {
+            0 => Err(error),
+            1 if is_too_large => Ok(BatchOutcome::TooLarge(error.reason().to_string())),
+            1 => Ok(BatchOutcome::Rejected { item: 0, op: 0, error }),
+            count => {
+                self.max_items = count / 2;
+                Ok(BatchOutcome::Retry)
+            }
+        }
+    }
+
+    fn record_loss(&mut self, bytes: usize, alone: Option<usize>) {
+        if bytes <= self.largest_accepted {
+            return;
+        }
+        self.losses += 1;
+        if let Some(size) = alone {
+            self.lost_alone = (size, if self.lost_alone.0 == size { self.lost_alone.1 + 1 } else { 1 });
+        } else if self.losses > 1 {
+            self.lowered = Some(((bytes / 2).min(MAX_WRITE_BYTES), Instant::now()));
+        }
+    }
+
+    fn locate_rejection(&mut self, index: usize, prefix: usize, items: &[&[Op]], error: Error) -> BatchOutcome {
+        let Some(mut op) = index.checked_sub(prefix) else { return BatchOutcome::PrefixRejected { op: index, error } };
+        self.max_items = (items.len() / 2).max(1);
+        let mut item = 0;
+        while item + 1 < items.len() && op >= items[item].len() {
+            op -= items[item].len();
+            item += 1;
+        }
+        BatchOutcome::Rejected { item, op, error }
+    }
+}
+
+/// Returns `true` if a write was rejected because a znode has changed, rather than by an ACL or a quota.
+pub(super) fn is_conflict(error: &Error) -> bool {
+    error.is_no_node() || error.is_node_exists() || error.is_bad_version()
+}
+
+/// The data and `Stat` of one znode of a batch, or `None` if the znode does not exist.
+pub(super) type NodeRead = Result<Option<(Bytes, Stat)>, Error>;
+
+/// Reads znodes in batches whose length adapts to the size of their data.
+#[derive(Debug)]
+pub(super) struct BatchReader {
+    max_items: usize,
+}
+
+impl BatchReader {
+    pub(super) fn new() -> Self {
+        BatchReader { max_items: MAX_READ_ITEMS }
+    }
+
+    /// Reads the leading `paths` that fit into one request: at least one, unless `paths` is empty.
+    pub(super) async fn read_some(&mut self, client: &Client, paths: &[String]) -> Result<Vec<NodeRead>, Error> {
+        while !paths.is_empty() {
+            let paths = &paths[..paths.len().min(self.max_items)];
+            let request = paths.iter().fold(client.multi_read(), |request, path| request.get_data(path)).commit();
+            let error = match request.await {
+                Ok(outcomes) => {
+                    let reads: Vec<_> = outcomes.into_iter().map(to_node_read).collect();
+                    let largest = reads.iter().flatten().flatten().map(|(data, _)| data.len()).max().unwrap_or(0);
+                    let by_size = TARGET_REPLY_BYTES / largest.max(1);
+                    self.max_items = by_size.min(self.max_items * 2).clamp(1, MAX_READ_ITEMS);
+                    return Ok(reads);
+                }
+                Err(error) => error,
+            };
+            if error.is_retryable() {
+                sleep(RETRY_DELAY).await;
+            } else if is_session_over(&error) || paths.len() == 1 {
+                return Err(error);
+            }
+            // The request or its reply may have been too large.
+            self.max_items = (self.max_items / 2).max(1);
+        }
+        Ok(Vec::new())
+    }
+
+    /// Reads all `paths`. The caller must be able to hold all their data.
+    pub(super) async fn read_all(&mut self, client: &Client, paths: &[String]) -> Result<Vec<NodeRead>, Error> {
+        let mut reads = Vec::with_capacity(paths.len());
+        while reads.len() < paths.len() {
+            let more = self.read_some(client, &paths[reads.len()..]).await?;
+            reads.extend(more);
+        }
+        Ok(reads)
+    }
+}
+
+fn to_node_read(outcome: Result<MultiReadOutcome, Error>) -> NodeRead {
+    match outcome {
+        Ok(MultiReadOutcome::Data { data, stat }) => Ok(Some((data, stat))),
+        Err(error) if !error.is_no_node() => Err(error),
+        _ => Ok(None),
+    }
+}
+
+/// Converts `NONODE` into `None`.
+pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_no_node() => Ok(None),
+        result => result.map(Some),
+    }
+}

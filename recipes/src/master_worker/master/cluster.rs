@@ -1,0 +1,378 @@
+//! The master's copy of the cluster's state. This module does no I/O.
+//!
+//! Events update the copy where their meaning is certain, and otherwise mark a task or a worker as *stale*. The master
+//! reads stale znodes again, and makes no decision about them until then.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::EventKind;
+use menagerie_core::wire::Stat;
+use tokio::time::Instant;
+
+use super::ready::{Name, Rank, ReadyQueues, Risk};
+use crate::master_worker::batch::Op;
+use crate::master_worker::paths::{ClusterPaths, STATUS, relative};
+use crate::master_worker::record::{TaskRecord, WorkerRecord};
+use crate::master_worker::transition::{Assignment, Transition, is_finished};
+
+/// The tasks, workers and assignments of a cluster.
+#[derive(Debug)]
+pub(super) struct Cluster {
+    paths: Arc<ClusterPaths>,
+    default_result_ttl: Duration,
+    pub(super) tasks: BTreeMap<Name, TaskEntry>,
+    pub(super) workers: BTreeMap<Name, WorkerEntry>,
+    /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
+    holders: BTreeMap<Name, Vec<Name>>,
+    /// The tasks whose risk is not `Normal`. There usually are none.
+    pub(super) risks: BTreeMap<Name, Risk>,
+    pub(super) ready: ReadyQueues,
+    /// The ends of delays and of result lifetimes.
+    timers: BTreeSet<(Instant, Name)>,
+    pub(super) stale_tasks: BTreeSet<Name>,
+    pub(super) stale_workers: BTreeSet<Name>,
+    /// The writes other than assignments that are due. Any change to a task discards its entry.
+    pub(super) repairs: BTreeMap<Name, Repair>,
+    /// The tasks that events have changed since the last call of [`Cluster::settle`].
+    touched: BTreeSet<Name>,
+}
+
+#[derive(Debug)]
+pub(super) struct TaskEntry {
+    kind: Name,
+    rank: Rank,
+    risk: Risk,
+    pub(super) version: i32,
+    result_ttl: Duration,
+    is_finished: bool,
+    ready_since: Instant,
+    is_ready: bool,
+    timer: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct WorkerEntry {
+    pub(super) registration: Option<(WorkerRecord, Stat)>,
+    pub(super) has_inbox: bool,
+    pub(super) assigned: BTreeMap<Name, Holding>,
+    /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
+    pub(super) backoff_until: Option<Instant>,
+    /// The time since which the worker has been reserved for isolated tasks.
+    pub(super) reserved_since: Option<Instant>,
+    /// The master's count of assignments when this worker last got one.
+    pub(super) last_turn: u64,
+}
+
+/// The state of an assignment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holding {
+    Live,
+    /// The registration that received the assignment is gone.
+    Orphaned {
+        was_alone: bool,
+    },
+}
+
+/// A write that restores an invariant for one task.
+#[derive(Debug)]
+pub(super) enum Repair {
+    EndAssignment(Box<Transition>),
+    /// Deletes a task whose result has expired.
+    Expire(Vec<Op>),
+}
+
+impl Repair {
+    pub(super) fn ops(&self) -> &[Op] {
+        match self {
+            Repair::EndAssignment(transition) => transition.ops(),
+            Repair::Expire(ops) => ops,
+        }
+    }
+}
+
+/// A task as read from the server.
+pub(super) struct TaskRead {
+    pub(super) data: Bytes,
+    pub(super) stat: Stat,
+    pub(super) status: Option<Stat>,
+}
+
+impl Cluster {
+    pub(super) fn new(paths: Arc<ClusterPaths>, default_result_ttl: Duration) -> Self {
+        Cluster {
+            paths,
+            default_result_ttl,
+            tasks: BTreeMap::new(),
+            workers: BTreeMap::new(),
+            holders: BTreeMap::new(),
+            risks: BTreeMap::new(),
+            ready: ReadyQueues::default(),
+            timers: BTreeSet::new(),
+            stale_tasks: BTreeSet::new(),
+            stale_workers: BTreeSet::new(),
+            repairs: BTreeMap::new(),
+            touched: BTreeSet::new(),
+        }
+    }
+
+    /// Applies the event for a znode below one of the watched directories. Call [`Cluster::settle`] afterwards.
+    pub(super) fn on_event(&mut self, kind: EventKind, path: &str) {
+        if let Some(rest) = relative(path, &self.paths.tasks) {
+            self.on_task_event(kind, rest);
+        } else if let Some(worker) = relative(path, &self.paths.workers) {
+            self.stale_workers.insert(worker.split('/').next().unwrap_or(worker).into());
+        } else if let Some(rest) = relative(path, &self.paths.assign).filter(|_| kind != EventKind::NodeDataChanged) {
+            match rest.split_once('/') {
+                None => self.stale_workers.extend([rest.into()]),
+                Some((_, task)) if task.contains('/') => {}
+                Some((worker, task)) => self.on_assignment_event(kind, &worker.into(), task.into()),
+            }
+        }
+    }
+
+    fn on_task_event(&mut self, kind: EventKind, path: &str) {
+        match (kind, path.split_once('/')) {
+            (EventKind::NodeDeleted, None) => self.remove_task(&path.into()),
+            (_, None) => self.mark_stale(path.into()),
+            (EventKind::NodeCreated, Some((task, STATUS))) => {
+                if let Some(entry) = self.tasks.get_mut(task) {
+                    entry.is_finished = true;
+                }
+                let task = Name::from(task);
+                self.unschedule(&task);
+                self.touched.insert(task);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_assignment_event(&mut self, kind: EventKind, worker: &Name, task: Name) {
+        if kind == EventKind::NodeDeleted {
+            self.remove_assignment(worker, &task);
+        } else if !self.add_assignment(worker, &task) {
+            // This master has made the assignment.
+            return;
+        } else if self.workers.get(worker).is_none_or(|entry| entry.registration.is_none()) {
+            self.stale_workers.insert(Arc::clone(worker));
+        }
+        self.touched.insert(task);
+    }
+
+    /// Derives the next actions from the events. The order of events from different watches does not matter here.
+    pub(super) fn settle(&mut self, now: Instant) {
+        for task in std::mem::take(&mut self.touched) {
+            self.repairs.remove(&task);
+            let is_assigned = self.holders.contains_key(&task);
+            match self.tasks.get(&task) {
+                None if !is_assigned => {}
+                Some(entry) if entry.is_finished && !is_assigned => {
+                    if entry.timer.is_none() && !self.stale_tasks.contains(&task) {
+                        self.set_timer(&task, now + entry.result_ttl);
+                    }
+                }
+                // This may be only the first part of a multi's events. A read waits for the rest.
+                _ => self.mark_stale(task),
+            }
+        }
+    }
+
+    pub(super) fn mark_stale(&mut self, task: Name) {
+        self.unschedule(&task);
+        self.stale_tasks.insert(task);
+    }
+
+    fn remove_task(&mut self, task: &Name) {
+        self.unschedule(task);
+        self.tasks.remove(task);
+        self.risks.remove(task);
+        self.stale_tasks.remove(task);
+        if self.holders.contains_key(task) {
+            self.touched.insert(Arc::clone(task));
+        }
+    }
+
+    /// Applies a listing of `/tasks`. A task that is already known is not read again: a change to it makes its
+    /// assignment fail, or makes its worker skip it.
+    pub(super) fn on_task_listing(&mut self, names: Vec<String>) {
+        let names: BTreeSet<Name> = names.into_iter().map(Name::from).collect();
+        let deleted: Vec<_> = self.tasks.keys().filter(|task| !names.contains(*task)).cloned().collect();
+        for task in &deleted {
+            self.remove_task(task);
+        }
+        self.stale_tasks.extend(names.into_iter().filter(|task| !self.tasks.contains_key(task)));
+        for task in std::mem::take(&mut self.repairs).into_keys() {
+            self.mark_stale(task);
+        }
+    }
+
+    /// Applies a read of a task. `server_ms` is the server's time, which only delayed and finished tasks depend on.
+    pub(super) fn on_task_read(&mut self, task: &Name, read: Option<TaskRead>, now: Instant, server_ms: Option<u64>) {
+        self.unschedule(task);
+        self.risks.remove(task);
+        let holders = self.holders.get(task).cloned().unwrap_or_default();
+        let Some(TaskRead { data, stat, status }) = read else {
+            self.tasks.remove(task);
+            return self.unassign(task, &holders);
+        };
+        let record = TaskRecord::decode(&data);
+        let elapsed = |since_ms: i64| {
+            Duration::from_millis(server_ms.map_or(0, |now_ms| now_ms.saturating_sub(since_ms.unsigned_abs())))
+        };
+        let (age, delay) = (elapsed(stat.mtime), record.options.delay);
+        let result_ttl = record.options.result_ttl.unwrap_or(self.default_result_ttl);
+        let entry = TaskEntry {
+            kind: record.kind.as_str().into(),
+            rank: Rank { priority: Reverse(record.options.priority), czxid: stat.czxid, task: Arc::clone(task) },
+            risk: Risk::of(&record.history),
+            version: stat.version,
+            result_ttl,
+            is_finished: is_finished(&stat),
+            ready_since: now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
+            is_ready: false,
+            timer: None,
+        };
+        if entry.risk != Risk::Normal {
+            self.risks.insert(Arc::clone(task), entry.risk);
+        }
+        self.tasks.insert(Arc::clone(task), entry);
+        match (is_finished(&stat), holders.is_empty()) {
+            (true, false) => self.unassign(task, &holders),
+            (true, true) => {
+                let remaining =
+                    result_ttl.saturating_sub(elapsed(status.as_ref().map_or(stat.mtime, |status| status.ctime)));
+                self.expire_after(task, remaining, status.is_some(), now);
+            }
+            (false, false) => self.recover(task, &holders, stat.version, record),
+            (false, true) if age < delay => self.set_timer(task, now + delay.saturating_sub(age)),
+            (false, true) => self.make_ready(task),
+        }
+    }
+
+    fn unassign(&mut self, task: &Name, holders: &[Name]) {
+        if let Some(worker) = holders.first() {
+            let transition = Transition::unassign(&self.paths, worker, task);
+            self.repairs.insert(Arc::clone(task), Repair::EndAssignment(Box::new(transition)));
+        }
+    }
+
+    fn expire_after(&mut self, task: &Name, remaining: Duration, has_status: bool, now: Instant) {
+        if !remaining.is_zero() {
+            return self.set_timer(task, now + remaining);
+        }
+        let paths = has_status.then(|| self.paths.status(task)).into_iter().chain([self.paths.task(task)]);
+        let ops = paths.map(Op::Delete).collect();
+        self.repairs.insert(Arc::clone(task), Repair::Expire(ops));
+    }
+
+    /// Takes an unfinished task back from a worker that has died, if one has it.
+    fn recover(&mut self, task: &Name, holders: &[Name], version: i32, record: TaskRecord) {
+        let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
+            Holding::Orphaned { was_alone } => Some((worker, *was_alone)),
+            Holding::Live => None,
+        });
+        if let Some((worker, was_alone)) = orphaned {
+            let assignment = Assignment { worker: worker.to_string(), task: task.to_string(), version, record };
+            let transition = assignment.after_death(&self.paths, was_alone);
+            self.repairs.insert(Arc::clone(task), Repair::EndAssignment(Box::new(transition)));
+        }
+    }
+
+    /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.
+    pub(super) fn on_worker_read(
+        &mut self,
+        worker: &Name,
+        registration: Option<(WorkerRecord, Stat)>,
+        inbox: Option<BTreeMap<Name, Holding>>,
+    ) {
+        let entry = self.workers.entry(Arc::clone(worker)).or_default();
+        let before: Vec<_> = entry.assigned.keys().cloned().collect();
+        for task in before {
+            self.remove_assignment(worker, &task);
+            self.mark_stale(task);
+        }
+        if registration.is_none() && inbox.is_none() {
+            self.workers.remove(worker);
+            return;
+        }
+        for task in inbox.iter().flat_map(BTreeMap::keys) {
+            self.add_assignment(worker, task);
+            self.mark_stale(Arc::clone(task));
+        }
+        let entry = self.workers.entry(Arc::clone(worker)).or_default();
+        (entry.registration, entry.has_inbox) = (registration, inbox.is_some());
+        entry.assigned = inbox.unwrap_or_default();
+    }
+
+    /// Records an assignment. Returns `false` if it was already known.
+    pub(super) fn add_assignment(&mut self, worker: &Name, task: &Name) -> bool {
+        let assigned = &mut self.workers.entry(Arc::clone(worker)).or_default().assigned;
+        if assigned.contains_key(task) {
+            return false;
+        }
+        assigned.insert(Arc::clone(task), Holding::Live);
+        self.holders.entry(Arc::clone(task)).or_default().push(Arc::clone(worker));
+        self.unschedule(task);
+        true
+    }
+
+    pub(super) fn remove_assignment(&mut self, worker: &Name, task: &Name) {
+        if let Some(entry) = self.workers.get_mut(worker) {
+            entry.assigned.remove(task);
+        }
+        if let Some(holders) = self.holders.get_mut(task) {
+            holders.retain(|holder| holder != worker);
+            if holders.is_empty() {
+                self.holders.remove(task);
+            }
+        }
+    }
+
+    pub(super) fn make_ready(&mut self, task: &Name) {
+        if let Some(entry) = self.tasks.get_mut(task) {
+            entry.is_ready = true;
+            self.ready.insert(&entry.kind, entry.risk, entry.rank.clone(), entry.ready_since);
+        }
+    }
+
+    fn set_timer(&mut self, task: &Name, at: Instant) {
+        if let Some(entry) = self.tasks.get_mut(task) {
+            entry.timer = Some(at);
+            self.timers.insert((at, Arc::clone(task)));
+        }
+    }
+
+    /// Removes a task from the ready queues, the timers and the repairs.
+    fn unschedule(&mut self, task: &Name) {
+        self.repairs.remove(task);
+        let Some(entry) = self.tasks.get_mut(task) else { return };
+        if std::mem::take(&mut entry.is_ready) {
+            self.ready.remove(&entry.kind, entry.risk, &entry.rank);
+        }
+        if let Some(at) = entry.timer.take() {
+            self.timers.remove(&(at, Arc::clone(task)));
+        }
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Makes the tasks whose delay is over ready, and marks expired results as stale.
+    pub(super) fn fire_timers(&mut self, now: Instant) {
+        while self.next_timer().is_some_and(|at| at <= now)
+            && let Some((at, task)) = self.timers.pop_first()
+            && let Some(entry) = self.tasks.get_mut(&task)
+        {
+            (entry.timer, entry.ready_since) = (None, at);
+            if entry.is_finished {
+                self.mark_stale(task);
+            } else {
+                self.make_ready(&task);
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Chooses a worker for each ready task. This module does no I/O.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::cluster::{Cluster, WorkerEntry};
+use super::ready::{Name, Risk};
+use crate::master_worker::record::WorkerRecord;
+
+/// At most one in this many workers is reserved for isolated tasks, rounded up.
+const WORKERS_PER_RESERVATION: usize = 3;
+
+/// How long an isolated task waits for its reserved worker to become idle. It then runs beside the remaining tasks,
+/// which may never finish.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The assignments for the master's next multi.
+pub(super) struct Dispatch<'a> {
+    cluster: &'a mut Cluster,
+    /// The master's count of assignments, which rotates among equally loaded workers.
+    turn: &'a mut u64,
+    now: Instant,
+    limit: usize,
+    /// The `(worker, task)` pairs. The cluster already records them.
+    planned: Vec<(Name, Name)>,
+}
+
+impl<'a> Dispatch<'a> {
+    /// Makes at most `limit` assignments in `cluster`, and returns them as `(worker, task)` pairs.
+    pub(super) fn plan(cluster: &'a mut Cluster, turn: &'a mut u64, now: Instant, limit: usize) -> Vec<(Name, Name)> {
+        if cluster.ready.is_idle() {
+            return Vec::new();
+        }
+        let mut dispatch = Dispatch { cluster, turn, now, limit, planned: Vec::new() };
+        let unreserved = dispatch.reserve_workers();
+        dispatch.fill_workers(unreserved);
+        dispatch.planned
+    }
+
+    /// Reserves workers for the isolated tasks and assigns the ones that can start. Returns the other free workers.
+    fn reserve_workers(&mut self) -> Vec<Name> {
+        let cluster = &*self.cluster;
+        let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
+        let (busy, mut workers): (Vec<_>, Vec<_>) =
+            available.partition(|(_, worker)| self.count(worker, Risk::Isolated) > 0);
+        let max_reserved = (busy.len() + workers.len()).div_ceil(WORKERS_PER_RESERVATION);
+        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(Risk::Isolated));
+        if wanted > 0 {
+            workers.sort_by_key(|(_, worker)| {
+                (!worker.assigned.is_empty(), worker.reserved_since.is_none(), worker.assigned.len())
+            });
+        }
+        let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
+        let mut unreserved = Vec::new();
+        for name in workers {
+            let task = if wanted > 0 { self.first_task(&name, &[Risk::Isolated]) } else { None };
+            let Some(worker) = self.cluster.workers.get_mut(&name) else { continue };
+            let Some(task) = task else {
+                worker.reserved_since = None;
+                unreserved.push(name);
+                continue;
+            };
+            wanted -= 1;
+            let since = *worker.reserved_since.get_or_insert(self.now);
+            let can_start = worker.assigned.is_empty() || self.now.duration_since(since) >= RESERVATION_TIMEOUT;
+            if can_start && self.planned.len() < self.limit {
+                self.assign(&name, task);
+            }
+        }
+        unreserved
+    }
+
+    /// Repeatedly gives the worker with the lowest relative load the first task that it can take.
+    fn fill_workers(&mut self, workers: Vec<Name>) {
+        let mut heap: BinaryHeap<_> = workers.into_iter().filter_map(|name| self.order(name)).collect();
+        while self.planned.len() < self.limit
+            && let Some(Reverse((_, _, name))) = heap.pop()
+        {
+            let risks: &[Risk] =
+                if self.takes_suspects(&name) { &[Risk::Normal, Risk::Suspect] } else { &[Risk::Normal] };
+            if let Some(task) = self.first_task(&name, risks) {
+                self.assign(&name, task);
+                heap.extend(self.order(name));
+            }
+        }
+    }
+
+    /// Returns the key that orders a worker by relative load and then by its last turn, or `None` if it is full.
+    fn order(&self, name: Name) -> Option<Reverse<(u64, u64, Name)>> {
+        let worker = self.cluster.workers.get(&name)?;
+        let (load, slots) = (worker.assigned.len() as u64, self.available(&name, worker)?.slots as u64);
+        (load < slots).then(|| Reverse(((load << 20) / slots, worker.last_turn, name)))
+    }
+
+    /// Suspects fill at most half of a worker's slots, so that a second death leaves fewer tasks to isolate.
+    fn takes_suspects(&self, name: &Name) -> bool {
+        let has_room = |worker: &WorkerEntry| {
+            self.available(name, worker)
+                .is_some_and(|record| self.count(worker, Risk::Suspect) < record.slots.div_ceil(2))
+        };
+        self.cluster.ready.count(Risk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
+    }
+
+    fn first_task(&self, name: &Name, risks: &[Risk]) -> Option<Name> {
+        let (record, _) = self.cluster.workers.get(name)?.registration.as_ref()?;
+        self.cluster.ready.first(record, risks)
+    }
+
+    /// Returns the worker's record if it can be given tasks.
+    fn available<'w>(&self, name: &Name, worker: &'w WorkerEntry) -> Option<&'w WorkerRecord> {
+        let (record, _) = worker.registration.as_ref()?;
+        let is_writable = worker.has_inbox && worker.backoff_until.is_none_or(|until| until <= self.now);
+        (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
+    }
+
+    fn count(&self, worker: &WorkerEntry, risk: Risk) -> usize {
+        if self.cluster.risks.is_empty() {
+            return 0;
+        }
+        worker.assigned.keys().filter(|task| self.cluster.risks.get(*task) == Some(&risk)).count()
+    }
+
+    fn assign(&mut self, name: &Name, task: Name) {
+        self.cluster.add_assignment(name, &task);
+        *self.turn += 1;
+        if let Some(worker) = self.cluster.workers.get_mut(name) {
+            worker.last_turn = *self.turn;
+        }
+        self.planned.push((Arc::clone(name), task));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use menagerie_core::wire::{Stat, Zxid};
+
+    use super::super::cluster::TaskRead;
+    use super::*;
+    use crate::master_worker::paths::ClusterPaths;
+
+    struct Fixture {
+        cluster: Cluster,
+        turn: u64,
+        now: Instant,
+    }
+
+    impl Fixture {
+        /// Creates the workers `a`, `b` and so on with the given records.
+        fn new(workers: &[&'static str]) -> Self {
+            let mut cluster = Cluster::new(ClusterPaths::new("/"), Duration::ZERO);
+            for (name, record) in ('a'..).zip(workers) {
+                let registration = (WorkerRecord::decode(&(*record).into()), Stat::default());
+                cluster.on_worker_read(&name.to_string().into(), Some(registration), Some(BTreeMap::new()));
+            }
+            Fixture { cluster, turn: 0, now: Instant::now() }
+        }
+
+        /// Adds tasks that are numbered from 0, and returns the assignments in the form `a0 b1`.
+        fn submit(&mut self, tasks: &[&'static str]) -> String {
+            for data in tasks {
+                let number = self.cluster.tasks.len();
+                let stat = Stat { czxid: Zxid(number as i64), ..Stat::default() };
+                let read = TaskRead { data: (*data).into(), stat, status: None };
+                self.cluster.on_task_read(&number.to_string().into(), Some(read), self.now, None);
+            }
+            let planned = Dispatch::plan(&mut self.cluster, &mut self.turn, self.now, usize::MAX);
+            planned.iter().map(|(worker, task)| [&**worker, &**task].concat()).collect::<Vec<_>>().join(" ")
+        }
+
+        fn finish(&mut self, worker: &str, task: &str) -> String {
+            self.cluster.remove_assignment(&worker.into(), &task.into());
+            self.submit(&[])
+        }
+    }
+
+    #[test]
+    fn tasks_go_by_priority_to_the_least_loaded_worker_of_their_kind() {
+        let mut fixture = Fixture::new(&["slots=1 kinds=k", "slots=3 kinds=k"]);
+        assert_eq!(fixture.submit(&["other", "k", "priority=-1 k", "priority=5 k", "k", "k"]), "a3 b1 b4 b5");
+        assert_eq!(fixture.finish("a", "3"), "a2");
+    }
+
+    #[test]
+    fn suspects_fill_only_half_of_a_worker() {
+        let mut fixture = Fixture::new(&["slots=4"]);
+        assert_eq!(fixture.submit(&["deaths=1 k", "deaths=1 k", "deaths=1 k", "k"]), "a0 a1 a3");
+    }
+
+    #[test]
+    fn isolated_tasks_drain_one_worker_while_the_others_continue() {
+        let mut fixture = Fixture::new(&["slots=2", "slots=2"]);
+        assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
+        assert_eq!(fixture.submit(&["isolate=true k", "isolate=true k", "k", "k"]), "b4");
+        assert_eq!(fixture.finish("a", "0"), "a2");
+        assert_eq!(fixture.finish("b", "1"), "b5");
+        assert_eq!(fixture.finish("a", "2"), "a3");
+    }
+
+    #[test]
+    fn hung_task_does_not_block_an_isolated_one_forever() {
+        let mut fixture = Fixture::new(&["slots=2"]);
+        assert_eq!(fixture.submit(&["k"]), "a0");
+        assert_eq!(fixture.submit(&["isolate=true k", "k"]), "");
+        fixture.now += RESERVATION_TIMEOUT;
+        assert_eq!(fixture.submit(&[]), "a1");
+        assert_eq!(fixture.finish("a", "1"), "a2");
+    }
+}

@@ -1,0 +1,102 @@
+//! The master's stream of watch events, with a buffer that absorbs bursts.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use futures_util::StreamExt;
+use menagerie_core::client::{AddWatchMode, Client, Error, EventKind, PersistentWatch, WatchedEvent};
+use tokio::sync::Notify;
+
+use crate::common::retry::until_answered;
+
+/// The number of buffered events above which they are replaced by one `Resynced` event.
+const MAX_BUFFERED_EVENTS: usize = 1 << 18;
+
+/// The events of some recursive watches. Dropping the feed removes the watches.
+///
+/// A watch buffers only 4,096 events, which a bulk submit produces while the master waits for one reply. A task on the
+/// session's thread therefore moves them to a larger buffer, even while the application's runtime is busy.
+pub(super) struct EventFeed(Arc<SharedFeed>);
+
+struct SharedFeed {
+    state: Mutex<FeedState>,
+    has_events: Notify,
+}
+
+struct FeedState {
+    /// The watches that have not ended.
+    watches: Vec<PersistentWatch>,
+    events: Vec<WatchedEvent>,
+    /// The waker of the background task. Every poll of the watches uses it.
+    waker: Waker,
+}
+
+impl EventFeed {
+    pub(super) async fn start(client: &Client, directories: [&str; 3]) -> Result<Self, Error> {
+        let mut watches = Vec::new();
+        for directory in directories {
+            watches.push(until_answered(|| client.watch(directory, AddWatchMode::PersistentRecursive)).await?);
+        }
+        let state = Mutex::new(FeedState { watches, events: Vec::new(), waker: Waker::noop().clone() });
+        let shared = Arc::new(SharedFeed { state, has_events: Notify::new() });
+        let background = Arc::clone(&shared);
+        client.spawn_on_session_thread(poll_fn(move |context| {
+            let mut state = background.lock();
+            state.waker.clone_from(context.waker());
+            state.fill();
+            if !state.events.is_empty() {
+                background.has_events.notify_one();
+            }
+            if state.watches.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        }));
+        Ok(EventFeed(shared))
+    }
+
+    /// Removes and returns the events so far. They include the event for every change that a reply has shown.
+    ///
+    /// The events of one watch are in order, but the events of different watches are not.
+    pub(super) fn take(&self) -> Vec<WatchedEvent> {
+        let mut state = self.0.lock();
+        state.fill();
+        std::mem::take(&mut state.events)
+    }
+
+    /// Waits until there may be new events.
+    pub(super) async fn changed(&self) {
+        self.0.has_events.notified().await;
+    }
+}
+
+impl Drop for EventFeed {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.watches.clear();
+        state.waker.wake_by_ref();
+    }
+}
+
+impl SharedFeed {
+    fn lock(&self) -> MutexGuard<'_, FeedState> {
+        // No code panics while holding this lock.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FeedState {
+    fn fill(&mut self) {
+        let FeedState { watches, events, waker } = self;
+        let mut context = Context::from_waker(waker);
+        watches.retain_mut(|watch| {
+            while let Poll::Ready(next) = watch.poll_next_unpin(&mut context) {
+                let Some(mut event) = next else { return false };
+                if events.len() >= MAX_BUFFERED_EVENTS {
+                    events.clear();
+                    event.kind = EventKind::Resynced;
+                }
+                events.push(event);
+            }
+            true
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! The queues of tasks that wait for a worker.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use menagerie_core::wire::Zxid;
+use tokio::time::Instant;
+
+use crate::common::metrics;
+use crate::master_worker::record::{TaskHistory, WorkerRecord};
+
+/// The name of a task, a worker or a kind.
+pub(super) type Name = Arc<str>;
+
+/// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Risk {
+    Normal,
+    /// A worker has died while it had this task and others.
+    Suspect,
+    /// The task must run alone.
+    Isolated,
+}
+
+impl Risk {
+    pub(super) fn of(history: &TaskHistory) -> Self {
+        match (history.isolate, history.deaths) {
+            (true, _) => Risk::Isolated,
+            (false, 0) => Risk::Normal,
+            (false, _) => Risk::Suspect,
+        }
+    }
+}
+
+/// A task's position in its queue: the highest priority comes first, and then the oldest task.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    pub(super) priority: Reverse<i32>,
+    pub(super) czxid: Zxid,
+    pub(super) task: Name,
+}
+
+/// Maps each task to the time since which it has been ready.
+type ReadyQueue = BTreeMap<Rank, Instant>;
+
+/// One queue for each kind and each [`Risk`].
+#[derive(Debug, Default)]
+pub(super) struct ReadyQueues(BTreeMap<Name, [ReadyQueue; 3]>);
+
+impl ReadyQueues {
+    pub(super) fn insert(&mut self, kind: &Name, risk: Risk, rank: Rank, since: Instant) {
+        self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
+    }
+
+    pub(super) fn remove(&mut self, kind: &str, risk: Risk, rank: &Rank) {
+        if let Some(queues) = self.0.get_mut(kind) {
+            queues[risk as usize].remove(rank);
+        }
+    }
+
+    /// Returns the first task that `worker` can execute and that has one of the `risks`.
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[Risk]) -> Option<Name> {
+        let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
+        let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
+        queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
+    }
+
+    /// Returns the kinds that have had a ready task since the last [report](ReadyQueues::report).
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &Name> {
+        self.0.keys()
+    }
+
+    pub(super) fn count(&self, risk: Risk) -> usize {
+        self.0.values().map(|queues| queues[risk as usize].len()).sum()
+    }
+
+    /// Returns `true` if no task is ready and the metrics already say so.
+    pub(super) fn is_idle(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records the backlog metrics, and then removes the kinds that have no ready task.
+    pub(super) fn report(&mut self, now: Instant) {
+        self.0.retain(|kind, queues| {
+            let tasks: usize = queues.iter().map(BTreeMap::len).sum();
+            let oldest = queues.iter().filter_map(oldest_head).min();
+            metrics::task_backlog(kind, tasks, oldest.map_or(Duration::ZERO, |since| now.duration_since(since)));
+            tasks > 0
+        });
+    }
+}
+
+/// Returns the earliest ready time among the first tasks of each priority.
+fn oldest_head(queue: &ReadyQueue) -> Option<Instant> {
+    let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
+        let priority = Reverse(rank.priority.0.checked_sub(1)?);
+        queue.range(Rank { priority, czxid: Zxid(i64::MIN), task: Name::default() }..).next()
+    });
+    heads.map(|(_, since)| *since).min()
+}

@@ -1,0 +1,391 @@
+//! The loop of an elected master: apply events, read stale znodes, and write one multi of changes.
+//!
+//! The loop has one request in flight at a time. Each request covers the changes that accumulated during the previous
+//! one, so batches grow with the load and an idle cluster has no added delay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Error, EventKind, Version};
+use menagerie_core::wire::{Stat, Zxid};
+use tokio::time::{Instant, timeout_at};
+use tracing::{debug, info, warn};
+
+use super::cluster::{Cluster, Holding, Repair, TaskRead, WorkerEntry};
+use super::dispatch::Dispatch;
+use super::feed::EventFeed;
+use super::ready::Name;
+use super::term::Term;
+use super::unhandled::UnhandledKinds;
+use crate::common::error::is_session_over;
+use crate::common::retry::until_answered;
+use crate::master_worker::batch::{
+    BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, NodeRead, Op, is_conflict, optional,
+};
+use crate::master_worker::event::{EventCallback, MasterEvent};
+use crate::master_worker::record::{TaskRecord, WorkerRecord};
+use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter};
+
+/// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. No watch
+/// fires when they change.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The index of the task's version check among the operations of an assignment.
+const CHECK_TASK_OP: usize = 1;
+
+/// A marker for a failed fencing check, which means that this process is no longer the master.
+pub(super) struct Deposed;
+
+pub(super) struct Scheduler<'a> {
+    term: &'a Term,
+    listener: &'a EventCallback<MasterEvent>,
+    feed: EventFeed,
+    cluster: Cluster,
+    reader: BatchReader,
+    writer: BatchWriter,
+    needs_listing: bool,
+    /// The czxid of `/tasks`. Task names are reused if it changes.
+    tasks_czxid: Option<Zxid>,
+    /// The tasks to read again at the next tick, because a request for them was denied.
+    deferred: BTreeSet<Name>,
+    /// The tasks that were deferred until the last tick. Their errors have already been logged.
+    retried: BTreeSet<Name>,
+    unhandled: UnhandledKinds,
+    next_tick: Instant,
+    turn: u64,
+}
+
+/// One item of the master's multi.
+enum Change {
+    Repair(Name),
+    Assign { worker: Name, task: Name, ops: [Op; 3] },
+    RemoveInbox { worker: Name, ops: [Op; 1] },
+}
+
+impl<'a> Scheduler<'a> {
+    pub(super) async fn run(
+        term: &'a Term,
+        listener: &'a EventCallback<MasterEvent>,
+        result_ttl: Duration,
+    ) -> Result<Deposed, Error> {
+        let paths = &term.paths;
+        let mut scheduler = Scheduler {
+            term,
+            listener,
+            feed: EventFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
+            cluster: Cluster::new(Arc::clone(paths), result_ttl),
+            reader: BatchReader::new(),
+            writer: BatchWriter::new(),
+            needs_listing: true,
+            tasks_czxid: None,
+            deferred: BTreeSet::new(),
+            retried: BTreeSet::new(),
+            unhandled: UnhandledKinds::default(),
+            next_tick: Instant::now() + TICK,
+            turn: 0,
+        };
+        loop {
+            if let Some(deposed) = scheduler.step().await? {
+                return Ok(deposed);
+            }
+        }
+    }
+
+    async fn step(&mut self) -> Result<Option<Deposed>, Error> {
+        self.apply_events();
+        if self.needs_listing {
+            self.list().await?;
+        }
+        self.fire_timers();
+        while let Some(worker) = self.cluster.stale_workers.pop_first() {
+            self.read_worker(&worker).await?;
+        }
+        self.read_tasks().await?;
+        self.apply_events();
+        if self.needs_listing {
+            return Ok(None);
+        }
+        let changes = self.plan();
+        if !changes.is_empty() {
+            return self.write(changes).await;
+        }
+        if self.cluster.stale_tasks.is_empty() && self.cluster.stale_workers.is_empty() {
+            self.wait().await;
+        }
+        Ok(None)
+    }
+
+    fn apply_events(&mut self) {
+        let paths = &self.term.paths;
+        for event in self.feed.take() {
+            match event.kind {
+                EventKind::NodeDeleted if [&paths.tasks, &paths.workers, &paths.assign].contains(&&event.path) => {
+                    self.needs_listing = true;
+                }
+                EventKind::NodeCreated | EventKind::NodeDeleted | EventKind::NodeDataChanged => {
+                    self.cluster.on_event(event.kind, &event.path);
+                }
+                // Events were missed, or the session has ended, which the listing then reports.
+                _ => self.needs_listing = true,
+            }
+        }
+        self.cluster.settle(Instant::now());
+    }
+
+    fn fire_timers(&mut self) {
+        let now = Instant::now();
+        self.cluster.fire_timers(now);
+        if self.next_tick <= now {
+            self.next_tick = now + TICK;
+            self.cluster.ready.report(now);
+            for kind in self.unhandled.due(&self.cluster, now) {
+                warn!(%kind, "tasks are waiting, but no worker handles their kind");
+            }
+            self.retried = std::mem::take(&mut self.deferred);
+            for task in &self.retried {
+                self.cluster.mark_stale(Arc::clone(task));
+            }
+            for worker in self.cluster.workers.values_mut() {
+                worker.backoff_until.take_if(|until| *until <= now);
+            }
+        }
+    }
+
+    async fn wait(&self) {
+        let is_backing_off = self.cluster.workers.values().any(|worker| worker.backoff_until.is_some());
+        let needs_tick = is_backing_off || !self.deferred.is_empty() || !self.cluster.ready.is_idle();
+        match needs_tick.then_some(self.next_tick).into_iter().chain(self.cluster.next_timer()).min() {
+            Some(deadline) => timeout_at(deadline, self.feed.changed()).await.unwrap_or(()),
+            None => self.feed.changed().await,
+        }
+    }
+
+    /// Lists the directories, after the election or after events were missed.
+    async fn list(&mut self) -> Result<(), Error> {
+        let Term { client, paths, .. } = self.term;
+        debug!("listing all tasks and workers");
+        // After a reconnect, the new server may not have applied this master's earlier writes yet.
+        until_answered(|| client.sync(&paths.assign)).await?;
+        // This listing also covers any `Resynced` event so far.
+        self.apply_events();
+        self.needs_listing = false;
+        let (tasks, stat) = until_answered(|| client.get_children_with_stat(&paths.tasks)).await?;
+        if self.tasks_czxid.replace(stat.czxid) != Some(stat.czxid) {
+            self.cluster.on_task_listing(Vec::new());
+        }
+        self.cluster.on_task_listing(tasks);
+        self.cluster.stale_workers.extend(self.cluster.workers.keys().cloned());
+        for directory in [&paths.workers, &paths.assign] {
+            let names = until_answered(|| client.get_children(directory)).await?;
+            self.cluster.stale_workers.extend(names.into_iter().map(Name::from));
+        }
+        Ok(())
+    }
+
+    async fn read_worker(&mut self, worker: &Name) -> Result<(), Error> {
+        let Term { client, paths, .. } = self.term;
+        let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
+            Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
+            Err(error) if is_session_over(&error) => return Err(error),
+            // The worker is alive and keeps its tasks, but its capacity is unknown.
+            Err(error) => {
+                warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
+                Some((WorkerRecord { slots: 0, kinds: None, is_draining: false }, Stat::default()))
+            }
+        };
+        let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
+        let inbox = self.read_inbox(worker, registered).await?;
+        let known = self.cluster.workers.get(worker).and_then(|entry| entry.registration.as_ref());
+        if known.map(|(_, stat)| stat.czxid) != registered {
+            if known.is_some() {
+                let orphans = inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != Holding::Live).count();
+                info!(%worker, orphans, "worker left");
+                self.listener.emit(MasterEvent::WorkerLeft { worker: worker.to_string(), orphans });
+            }
+            if registered.is_some() {
+                self.listener.emit(MasterEvent::WorkerJoined { worker: worker.to_string() });
+            }
+        }
+        self.cluster.on_worker_read(worker, registration, inbox);
+        Ok(())
+    }
+
+    /// Reads a worker's assignments. `registered` is the czxid of its registration, if it has one.
+    async fn read_inbox(
+        &mut self,
+        worker: &str,
+        registered: Option<Zxid>,
+    ) -> Result<Option<BTreeMap<Name, Holding>>, Error> {
+        let Term { client, paths, .. } = self.term;
+        let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
+        let Some((tasks, inbox)) = listing else { return Ok(None) };
+        let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
+        let mut created = Vec::new();
+        for (task, read) in tasks.into_iter().zip(self.reader.read_all(client, &assignments).await?) {
+            created.extend(read?.map(|(_, stat)| (Name::from(task), stat.czxid)));
+        }
+        // An assignment that is older than the registration was made for an earlier worker of the same name.
+        let is_orphaned = |czxid: Zxid| registered.is_none_or(|registered| czxid < registered);
+        let orphans = created.iter().filter(|(_, czxid)| is_orphaned(*czxid)).count();
+        let holding = |czxid: Zxid| {
+            let was_alone = orphans == 1 && inbox.mzxid <= czxid;
+            if is_orphaned(czxid) { Holding::Orphaned { was_alone } } else { Holding::Live }
+        };
+        Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))
+    }
+
+    /// Reads all stale tasks, so that the next assignments respect their priorities.
+    async fn read_tasks(&mut self) -> Result<(), Error> {
+        let Term { client, paths, clock, .. } = self.term;
+        while !self.cluster.stale_tasks.is_empty() {
+            let tasks: Vec<_> = self.cluster.stale_tasks.iter().take(MAX_READ_ITEMS).cloned().collect();
+            let task_paths: Vec<_> = tasks.iter().map(|task| paths.task(task)).collect();
+            let reads = self.reader.read_some(client, &task_paths).await?;
+            let finished = tasks.iter().zip(&reads).filter(|(_, read)| has_finished(read));
+            let status_paths: Vec<_> = finished.map(|(task, _)| paths.status(task)).collect();
+            let mut statuses = self.reader.read_all(client, &status_paths).await?.into_iter();
+            let mut server_ms = clock.now_ms();
+            if server_ms.is_none() && reads.iter().any(depends_on_clock) {
+                server_ms = Some(self.term.server_ms().await?);
+            }
+            let now = Instant::now();
+            for (task, read) in tasks.iter().zip(reads) {
+                self.cluster.stale_tasks.remove(task);
+                let status = if has_finished(&read) { statuses.next().unwrap_or(Ok(None)) } else { Ok(None) };
+                match (read, status) {
+                    (Ok(read), Ok(status)) => {
+                        let status = status.map(|(_, stat)| stat);
+                        let read = read.map(|(data, stat)| TaskRead { data, stat, status });
+                        self.cluster.on_task_read(task, read, now, server_ms);
+                    }
+                    (Err(error), _) | (_, Err(error)) => self.defer(task, &error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn defer(&mut self, task: &Name, error: &Error) {
+        if !self.retried.contains(task) {
+            warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying every second");
+        }
+        self.deferred.insert(Arc::clone(task));
+    }
+
+    /// Chooses the changes for one multi. Repairs get at most half of it, so that they cannot delay all assignments.
+    fn plan(&mut self) -> Vec<Change> {
+        let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
+        let repairs = self.cluster.repairs.keys().take(limit.div_ceil(2));
+        let mut changes: Vec<_> = repairs.cloned().map(Change::Repair).collect();
+        let departed = self.cluster.workers.iter().filter(|(name, worker)| {
+            is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
+        });
+        changes.extend(departed.map(|(worker, _)| Change::RemoveInbox {
+            worker: Arc::clone(worker),
+            ops: [Op::Delete(paths.inbox(worker))],
+        }));
+        let limit = limit.saturating_sub(changes.len());
+        for (worker, task) in Dispatch::plan(&mut self.cluster, &mut self.turn, now, limit) {
+            let registration = self.cluster.workers.get(&worker).and_then(|entry| entry.registration.as_ref());
+            let worker_version = registration.map_or(0, |(_, stat)| stat.version);
+            let task_version = self.cluster.tasks.get(&task).map_or(0, |entry| entry.version);
+            let ops = [
+                Op::Check(paths.worker(&worker), Version::Is(worker_version)),
+                Op::Check(paths.task(&task), Version::Is(task_version)),
+                Op::Create(paths.assignment(&worker, &task), Bytes::new()),
+            ];
+            changes.push(Change::Assign { worker, task, ops });
+        }
+        changes
+    }
+
+    async fn write(&mut self, changes: Vec<Change>) -> Result<Option<Deposed>, Error> {
+        let repairs = &self.cluster.repairs;
+        let batch = self.writer.fit(changes.iter().map(|change| match change {
+            Change::Repair(task) => repairs.get(task).map_or(&[][..], Repair::ops),
+            Change::Assign { ops, .. } => &ops[..],
+            Change::RemoveInbox { ops, .. } => &ops[..],
+        }));
+        let sent = batch.len();
+        let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
+        let committed = if matches!(outcome, BatchOutcome::Committed(_)) { sent } else { 0 };
+        for (index, change) in changes.iter().enumerate() {
+            match change {
+                Change::Repair(task) if index < committed => {
+                    if let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
+                        transition.report();
+                    }
+                }
+                Change::Assign { worker, task, .. } if index >= committed => {
+                    self.cluster.remove_assignment(worker, task);
+                    self.cluster.make_ready(task);
+                    if matches!(outcome, BatchOutcome::Unknown(_)) {
+                        // The worker may even have finished the task by now.
+                        self.cluster.mark_stale(Arc::clone(task));
+                    }
+                }
+                Change::RemoveInbox { worker, .. } => self.cluster.stale_workers.extend([Arc::clone(worker)]),
+                _ => {}
+            }
+        }
+        match outcome {
+            BatchOutcome::Committed(_) | BatchOutcome::Retry => {}
+            BatchOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
+            BatchOutcome::Unknown(_) => self.needs_listing = true,
+            BatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
+            BatchOutcome::TooLarge(limit) => {
+                if let Change::Repair(task) = &changes[0]
+                    && let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
+                {
+                    transition.shrink(&self.term.paths, &limit);
+                } else {
+                    warn!(limit, "master's request is too large; retrying");
+                    tokio::time::sleep(TICK).await;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn on_rejection(&mut self, change: &Change, op: usize, error: &Error) {
+        let Term { client, paths, .. } = self.term;
+        debug!(%error, "master's multi was rejected");
+        let worker = match change {
+            Change::Repair(task) => {
+                if !make_room_for_dead_letter(client, paths, error).await {
+                    self.cluster.repairs.remove(task);
+                    if is_obsolete(paths, error) {
+                        self.cluster.mark_stale(Arc::clone(task));
+                    } else {
+                        self.defer(task, error);
+                    }
+                }
+                return;
+            }
+            Change::Assign { task, .. } if op == CHECK_TASK_OP => return self.cluster.mark_stale(Arc::clone(task)),
+            Change::Assign { worker, .. } | Change::RemoveInbox { worker, .. } => worker,
+        };
+        self.cluster.stale_workers.insert(Arc::clone(worker));
+        if !is_conflict(error)
+            && !error.is_not_empty()
+            && let Some(entry) = self.cluster.workers.get_mut(worker)
+        {
+            warn!(%worker, %error, "cannot write the worker's inbox; backing off");
+            entry.backoff_until = Some(Instant::now() + TICK);
+        }
+    }
+}
+
+fn is_departed(worker: &WorkerEntry) -> bool {
+    worker.registration.is_none() && worker.has_inbox && worker.assigned.is_empty()
+}
+
+fn has_finished(task: &NodeRead) -> bool {
+    matches!(task, Ok(Some((_, stat))) if is_finished(stat))
+}
+
+fn depends_on_clock(task: &NodeRead) -> bool {
+    has_finished(task) || matches!(task, Ok(Some((data, _))) if !TaskRecord::decode(data).options.delay.is_zero())
+}

@@ -1,0 +1,74 @@
+//! Deletes old dead letters, and the receipts of submitters that have died.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use menagerie_core::client::{Error, Version};
+use tracing::{info, warn};
+
+use super::term::Term;
+use crate::common::retry::{children_or_empty, until_answered};
+use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, Op};
+
+const SWEEPS_PER_TTL: u32 = 10;
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
+
+/// Periodically deletes the children of `directory` that are older than `ttl`.
+pub(super) async fn sweep_periodically(term: &Term, directory: &str, ttl: Duration) -> Infallible {
+    loop {
+        if let Err(error) = sweep(term, directory, ttl).await
+            && !term.client.has_ended()
+        {
+            warn!(directory, %error, "cannot delete expired znodes; retrying later");
+        }
+        tokio::time::sleep((ttl / SWEEPS_PER_TTL).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL)).await;
+    }
+}
+
+async fn sweep(term: &Term, directory: &str, ttl: Duration) -> Result<(), Error> {
+    let names = children_or_empty(&term.client, directory).await?;
+    if names.is_empty() {
+        return Ok(());
+    }
+    let paths: Vec<_> = names.iter().map(|name| format!("{directory}/{name}")).collect();
+    let now_ms = term.server_ms().await?;
+    let (mut reader, mut next, mut expired, mut newest) = (BatchReader::new(), 0, Vec::new(), 0);
+    while next < paths.len() {
+        for read in reader.read_some(&term.client, &paths[next..]).await? {
+            if let Ok(Some((_, stat))) = read
+                && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
+            {
+                expired.push([Op::Delete(paths[next].clone())]);
+                newest = newest.max(stat.czxid.0);
+            }
+            next += 1;
+        }
+    }
+    if expired.is_empty() {
+        return Ok(());
+    }
+    // The directory's data is the highest czxid that has expired. A submitter that finds no receipt uses it to rule out
+    // that the receipt existed and was deleted.
+    let (data, _) = until_answered(|| term.client.get_data(directory)).await?;
+    let newest = newest.max(String::from_utf8_lossy(&data).parse().unwrap_or(0));
+    let mut prefix = term.fence();
+    prefix.push(Op::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
+    info!(directory, znodes = expired.len(), "deleting expired znodes");
+    let (mut writer, mut rest) = (BatchWriter::new(), expired);
+    while !rest.is_empty() {
+        let batch = writer.fit(rest.iter().rev().map(|item| &item[..]));
+        let count = batch.len();
+        match writer.commit(&term.client, &prefix, &batch).await? {
+            BatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
+            BatchOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
+                rest.swap_remove(rest.len() - 1 - item);
+            }
+            BatchOutcome::Retry => {}
+            BatchOutcome::PrefixRejected { error, .. } | BatchOutcome::Rejected { error, .. } => return Err(error),
+            // The next sweep finds the znodes that remain.
+            BatchOutcome::Unknown(_) | BatchOutcome::TooLarge(_) => break,
+        }
+    }
+    Ok(())
+}

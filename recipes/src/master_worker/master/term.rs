@@ -1,0 +1,38 @@
+//! The state that all activities of an elected master share.
+
+use std::sync::Arc;
+
+use menagerie_core::client::{Client, Error, Version};
+
+use crate::common::retry::until_answered;
+use crate::common::server_clock::ServerClock;
+use crate::master_worker::batch::Op;
+use crate::master_worker::paths::ClusterPaths;
+
+/// One term of a master, from its election until it is deposed.
+pub(super) struct Term {
+    /// A handle that is bound to the session that owns `/master`.
+    pub(super) client: Client,
+    pub(super) paths: Arc<ClusterPaths>,
+    /// The version of `/assign` that the election wrote.
+    pub(super) epoch: i32,
+    pub(super) clock: ServerClock,
+}
+
+impl Term {
+    /// Returns the checks that start each of the master's multis. They fail once it is deposed.
+    pub(super) fn fence(&self) -> Vec<Op> {
+        let paths = &self.paths;
+        vec![Op::Check(paths.master.clone(), Version::Any), Op::Check(paths.assign.clone(), Version::Is(self.epoch))]
+    }
+
+    /// Returns the server's time in Unix milliseconds. It lags by at most one round trip, and is never ahead.
+    pub(super) async fn server_ms(&self) -> Result<u64, Error> {
+        if let Some(now_ms) = self.clock.now_ms() {
+            return Ok(now_ms);
+        }
+        // A server reveals its time only in the `Stat` of a write.
+        let stat = until_answered(|| self.client.set_data(&self.paths.workers, "", Version::Any)).await?;
+        Ok(self.clock.record_sample(&stat))
+    }
+}

@@ -1,0 +1,93 @@
+//! The loops that read the outcomes of finished tasks and delete their znodes, in batches.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, OneshotWatch};
+use tokio::sync::{mpsc, oneshot};
+use tracing::warn;
+
+use super::receipt::UsedReceipts;
+use crate::common::retry::until_answered;
+use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, MAX_WRITE_ITEMS, Op};
+use crate::master_worker::paths::ClusterPaths;
+
+pub(super) struct ReadRequest {
+    /// The path of the status znode.
+    pub(super) path: String,
+    pub(super) reply: oneshot::Sender<Result<Option<Bytes>, client::Error>>,
+}
+
+pub(super) struct DeleteRequest {
+    pub(super) task: String,
+    /// A watch on the task. Letting the deletion trigger it saves the request that would remove it.
+    pub(super) _watch: Option<OneshotWatch>,
+    /// Dropped once the task is deleted or the attempt has failed.
+    pub(super) _done: oneshot::Sender<()>,
+}
+
+/// Serves reads until all senders are gone.
+pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<ReadRequest>) {
+    let (mut reader, mut batch) = (BatchReader::new(), Vec::new());
+    while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
+        let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
+        let reads = reader.read_all(client, &paths).await.unwrap_or_else(|error| vec![Err(error); paths.len()]);
+        for (reply, read) in replies.into_iter().zip(reads) {
+            drop(reply.send(read.map(|status| status.map(|(data, _)| data))));
+        }
+    }
+}
+
+/// Serves deletions until all senders are gone. A task that cannot be deleted is left for the master to expire.
+pub(super) async fn delete_tasks(
+    client: &Client,
+    paths: &ClusterPaths,
+    receipts: &UsedReceipts,
+    mut requests: mpsc::UnboundedReceiver<DeleteRequest>,
+) {
+    let (mut writer, mut received) = (BatchWriter::new(), Vec::new());
+    while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {
+        let with_ops = |request: DeleteRequest| {
+            ([Op::Delete(paths.status(&request.task)), Op::Delete(paths.task(&request.task))], request)
+        };
+        let mut queue: DeleteQueue = received.drain(..).map(with_ops).collect();
+        while !queue.is_empty() {
+            if let Err(error) = delete_batch(client, paths, receipts, &mut writer, &mut queue).await {
+                warn!(tasks = queue.len(), %error, "cannot delete finished tasks; they remain until they expire");
+                break;
+            }
+        }
+    }
+}
+
+type DeleteQueue = VecDeque<([Op; 2], DeleteRequest)>;
+
+async fn delete_batch(
+    client: &Client,
+    paths: &ClusterPaths,
+    receipts: &UsedReceipts,
+    writer: &mut BatchWriter,
+    queue: &mut DeleteQueue,
+) -> Result<(), client::Error> {
+    let batch = writer.fit(queue.iter().map(|(ops, _)| &ops[..]));
+    let count = batch.len();
+    match receipts.commit(writer, client, Vec::new(), &batch).await? {
+        BatchOutcome::Committed(_) => drop(queue.drain(..count)),
+        BatchOutcome::Retry | BatchOutcome::PrefixRejected { .. } => {}
+        BatchOutcome::TooLarge(_) => drop(queue.pop_front()),
+        BatchOutcome::Rejected { item, error, .. } => {
+            // `NONODE` means that another handle or the master has deleted the task.
+            if let Some((_, request)) = queue.remove(item).filter(|_| !error.is_no_node()) {
+                warn!(task = request.task, %error, "cannot delete a finished task; it remains until it expires");
+            }
+        }
+        BatchOutcome::Unknown(_) => {
+            // Sending an applied multi again would cost one rejection for each task.
+            until_answered(|| client.sync(&paths.tasks)).await?;
+            let statuses: Vec<_> = queue.iter().take(count).map(|(_, request)| paths.status(&request.task)).collect();
+            let mut reads = BatchReader::new().read_all(client, &statuses).await?.into_iter();
+            queue.retain(|_| !matches!(reads.next(), Some(Ok(None))));
+        }
+    }
+    Ok(())
+}

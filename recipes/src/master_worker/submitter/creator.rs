@@ -1,0 +1,294 @@
+//! The loop that creates task znodes: one multi for all submits that arrived during the previous one.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, MultiOutcome};
+use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::receipt::{self, Resolution, UsedReceipts};
+use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::number::{SequenceNumber, synthetic_number};
+use crate::common::retry::{RETRY_DELAY, until_answered};
+use crate::master_worker::batch::{BatchOutcome, BatchWriter, MAX_WRITE_ITEMS, Op};
+use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX};
+use crate::master_worker::record::TaskRecord;
+
+/// How long an idle submitter keeps its last receipt, in the hope of deleting it along with another write.
+const RECEIPT_LINGER: Duration = Duration::from_secs(1);
+
+/// The sequence number from which submitters choose the task names themselves. The server's counter stops at
+/// `i32::MAX`, and the margin covers the tasks that can be created during [`MAX_COUNTER_AGE`].
+const MAX_SERVER_NUMBER: u32 = i32::MAX as u32 - (1 << 24);
+/// How long a reading of the sequence counter is used.
+const MAX_COUNTER_AGE: Duration = Duration::from_secs(10);
+/// The number of task names that a submitter derives from one zxid.
+const NAMES_PER_ZXID: usize = 100_000;
+
+/// A task above this size must leave [`HEADROOM_BYTES`] free in its request.
+const LARGE_TASK_BYTES: usize = 32 << 10;
+/// The space that a task's later multis need for error messages. The submit multi includes it as padding, so that a
+/// task that could not be retried is rejected at once, even if the limit is the server's.
+const HEADROOM_BYTES: usize = 16 << 10;
+
+pub(super) struct CreateRequest {
+    pub(super) data: Bytes,
+    /// The task's name, if it has an idempotency key.
+    pub(super) name: Option<String>,
+    /// The path of a dead letter to delete in the same multi.
+    pub(super) replaces: Option<String>,
+    pub(super) reply: oneshot::Sender<Result<String, Error>>,
+}
+
+pub(super) struct Creator<'a> {
+    client: &'a Client,
+    paths: &'a ClusterPaths,
+    receipts: &'a UsedReceipts,
+    queue: VecDeque<CreateRequest>,
+    writer: BatchWriter,
+    counter: Option<CounterReading>,
+    /// The highest zxid that the client has seen in any session.
+    last_zxid: Zxid,
+    has_overflowed: bool,
+    /// Task numbers that no other submitter uses, for after the overflow.
+    own_numbers: Range<SequenceNumber>,
+}
+
+/// A lower bound for the sequence numbers of the next multi.
+#[derive(Clone, Copy)]
+struct CounterReading {
+    number: u32,
+    at: Instant,
+}
+
+impl<'a> Creator<'a> {
+    pub(super) fn new(client: &'a Client, paths: &'a ClusterPaths, receipts: &'a UsedReceipts) -> Self {
+        let (queue, writer) = (VecDeque::new(), BatchWriter::new());
+        Creator {
+            client,
+            paths,
+            receipts,
+            queue,
+            writer,
+            counter: None,
+            last_zxid: Zxid(0),
+            has_overflowed: false,
+            own_numbers: 0..0,
+        }
+    }
+
+    /// Serves requests until all senders are gone.
+    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<CreateRequest>) {
+        loop {
+            if self.queue.is_empty() {
+                let next = if self.receipts.is_empty() {
+                    Ok(requests.recv().await)
+                } else {
+                    timeout(RECEIPT_LINGER, requests.recv()).await
+                };
+                match next {
+                    Ok(Some(request)) => self.queue.push_back(request),
+                    Ok(None) => return self.delete_receipts().await,
+                    Err(_idle) => self.delete_receipts().await,
+                }
+            }
+            while self.queue.len() < MAX_WRITE_ITEMS
+                && let Ok(request) = requests.try_recv()
+            {
+                self.queue.push_back(request);
+            }
+            self.queue.retain(|request| !request.reply.is_closed());
+            if !self.queue.is_empty()
+                && let Err(error) = self.create_batch().await
+            {
+                self.reply(self.queue.len(), |_| Err(error.clone()));
+            }
+        }
+    }
+
+    /// Deletes the used receipts. Gives up during an outage, because the master deletes them eventually.
+    async fn delete_receipts(&mut self) {
+        let (client, receipts) = (self.client.unbound(), self.receipts);
+        let delete = async {
+            while !receipts.is_empty() && receipts.commit(&mut self.writer, &client, Vec::new(), &[]).await.is_ok() {}
+        };
+        timeout(client.negotiated_timeout(), delete).await.unwrap_or(());
+    }
+
+    /// Sends one multi, and answers the requests that it decides. On an error, no queued task was created.
+    async fn create_batch(&mut self) -> Result<(), Error> {
+        let is_recent = self.counter.is_some_and(|counter| counter.at.elapsed() < MAX_COUNTER_AGE);
+        if !is_recent {
+            self.read_counter().await?;
+        }
+        let items = self.items().await?;
+        let batch = self.writer.fit(items.iter().map(Vec::as_slice));
+        let items = &items[..batch.len()];
+        let is_large = self.queue.iter().take(batch.len()).any(|request| request.data.len() > LARGE_TASK_BYTES);
+        let padding = if is_large { vec![b' '; HEADROOM_BYTES].into() } else { Bytes::new() };
+        let receipt = receipt::new_path(self.paths);
+        // This read is sent just ahead of the multi, so it adds no round trip and gives a close lower bound.
+        let reading = is_recent.then(|| self.client.exists(&self.paths.tasks));
+        let (prefix, before) = (vec![Op::Create(receipt.clone(), padding)], self.last_zxid());
+        let outcome = self.receipts.commit(&mut self.writer, self.client, prefix, &batch).await?;
+        if let Some(reading) = reading
+            && let Ok(Some(stat)) = reading.await
+        {
+            self.record_counter(Some(&stat));
+        }
+        match outcome {
+            BatchOutcome::Committed(outcomes) => {
+                self.receipts.add(receipt);
+                // The first created znode is the receipt.
+                let mut names = outcomes.into_iter().filter_map(created_name).skip(1);
+                self.reply(items.len(), |_| Ok(names.next().unwrap_or_default()));
+            }
+            BatchOutcome::Retry => self.counter = None,
+            BatchOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
+            BatchOutcome::TooLarge(limit) => {
+                self.reply(1, |request| Err(Error::TaskTooLarge { bytes: request.data.len(), limit: limit.clone() }));
+            }
+            BatchOutcome::PrefixRejected { error, .. } | BatchOutcome::Rejected { op: 0, error, .. }
+                if error.is_no_node() =>
+            {
+                self.paths.ensure(self.client).await?;
+            }
+            BatchOutcome::PrefixRejected { error, .. } => return Err(error.into()),
+            BatchOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
+        }
+        Ok(())
+    }
+
+    fn on_rejection(&mut self, item: usize, error: client::Error) {
+        if error.is_node_exists() && self.queue[item].name.is_none() {
+            // Only a counter that has stopped repeats a name.
+            self.has_overflowed = true;
+        } else if let Some(request) = self.queue.remove(item) {
+            let existing = request.name.filter(|_| error.is_node_exists());
+            drop(request.reply.send(existing.ok_or_else(|| error.into())));
+        }
+    }
+
+    /// Returns the operations for the leading requests. A repeated key starts the next batch, so that its rejection
+    /// means that the task exists.
+    async fn items(&mut self) -> Result<Vec<Vec<Op>>, client::Error> {
+        if self.has_overflowed && self.own_numbers.end - self.own_numbers.start < MAX_WRITE_ITEMS as SequenceNumber {
+            self.reserve_numbers().await?;
+        }
+        let (mut keyed, mut items) = (BTreeSet::new(), Vec::new());
+        for request in self.queue.iter().take(self.writer.max_items()) {
+            let data = request.data.clone();
+            let create = match &request.name {
+                Some(name) if !keyed.insert(name) => break,
+                Some(name) => Op::Create(self.paths.task(name), data),
+                None => match self.own_numbers.next() {
+                    Some(number) => Op::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data),
+                    None => Op::CreateSequential(self.paths.task(TASK_PREFIX), data),
+                },
+            };
+            items.push([create].into_iter().chain(request.replaces.clone().map(Op::Delete)).collect());
+        }
+        Ok(items)
+    }
+
+    /// Reserves the numbers that derive from the zxid of a write by this submitter.
+    async fn reserve_numbers(&mut self) -> Result<(), client::Error> {
+        loop {
+            let path = receipt::new_path(self.paths);
+            match self.client.create(&path, "", CreateMode::Persistent).await {
+                Ok(created) => {
+                    self.receipts.add(path);
+                    let first = synthetic_number(created.stat.czxid, 0);
+                    self.own_numbers = first..first + NAMES_PER_ZXID as SequenceNumber;
+                    return Ok(());
+                }
+                Err(error) if error.is_no_node() => self.paths.ensure(self.client).await?,
+                Err(error) if error.is_retryable() => {
+                    self.receipts.add(path);
+                    sleep(RETRY_DELAY).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Answers the requests of a multi whose reply was lost, unless it turns out not to have been applied.
+    async fn resolve(&mut self, receipt: String, items: &[Vec<Op>], before: Zxid, source: client::Error) {
+        // The tasks outlive the session, so even a submitter that is bound to it checks in the next one.
+        let (client, paths) = (self.client.unbound(), self.paths);
+        let lowest = self.counter.take().map_or(0, |counter| counter.number);
+        let is_sequential = |item: &Vec<Op>| matches!(item[0], Op::CreateSequential(..));
+        let found = match receipt::resolve(&client, paths, &receipt, before).await {
+            Ok(Resolution::NotApplied) => return self.receipts.add(receipt),
+            Ok(Resolution::Applied(zxid)) if items.iter().any(is_sequential) => {
+                receipt::find_tasks(&client, paths, zxid, lowest, items.len() as u32).await
+            }
+            Ok(Resolution::Applied(_)) => Ok(Vec::new()),
+            Ok(Resolution::Expired) => Err(source),
+            Err(error) => Err(error),
+        };
+        self.receipts.add(receipt);
+        let mut found = match found {
+            Ok(found) => VecDeque::from(found),
+            Err(source) => {
+                let error = Error::Indeterminate { detail: format!("submitting a task to {}", paths.tasks), source };
+                return self.reply(items.len(), |_| Err(error.clone()));
+            }
+        };
+        let is_complete = found.len() == items.iter().filter(|item| is_sequential(item)).count();
+        let mut creates = items.iter().map(|item| &item[0]);
+        self.reply(items.len(), |request| {
+            if let Some(Op::Create(path, _)) = creates.next() {
+                return Ok(path::name(path).to_owned());
+            }
+            // If some tasks have already finished and been deleted, the others are recognized by their content.
+            let task = found.pop_front_if(|(_, data)| is_complete || is_same_task(data, &request.data));
+            task.map(|(name, _)| name).ok_or_else(|| Error::lost(&paths.tasks, LossReason::NodeDeleted))
+        });
+    }
+
+    async fn read_counter(&mut self) -> Result<(), client::Error> {
+        match until_answered(|| self.client.exists(&self.paths.tasks)).await {
+            Err(error) if is_session_over(&error) => return Err(error),
+            // A submitter that may not read `/tasks` can still create tasks.
+            read => self.record_counter(read.ok().flatten().as_ref()),
+        }
+        Ok(())
+    }
+
+    fn last_zxid(&mut self) -> Zxid {
+        self.last_zxid = self.last_zxid.max(self.client.last_zxid());
+        self.last_zxid
+    }
+
+    fn record_counter(&mut self, tasks: Option<&Stat>) {
+        let number = tasks.map_or(0, receipt::next_number);
+        self.last_zxid = self.last_zxid.max(tasks.map_or(Zxid(0), |stat| stat.pzxid));
+        self.has_overflowed |= number >= MAX_SERVER_NUMBER;
+        self.counter = Some(CounterReading { number, at: Instant::now() });
+    }
+
+    fn reply(&mut self, count: usize, mut answer: impl FnMut(&CreateRequest) -> Result<String, Error>) {
+        for request in self.queue.drain(..count) {
+            let answer = answer(&request);
+            drop(request.reply.send(answer));
+        }
+    }
+}
+
+fn created_name(outcome: MultiOutcome) -> Option<String> {
+    match outcome {
+        MultiOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
+        _ => None,
+    }
+}
+
+/// Compares two task records, ignoring the fields that a retry changes.
+fn is_same_task(one: &Bytes, other: &Bytes) -> bool {
+    let (one, other) = (TaskRecord::decode(one), TaskRecord::decode(other));
+    one.kind == other.kind && one.payload == other.payload
+}

@@ -1,0 +1,149 @@
+//! The background task that combines the requests of all callers that use one cluster through one client.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, EventKind, OneshotWatch};
+use menagerie_core::wire::ErrorCode;
+use tokio::sync::{mpsc, oneshot};
+
+use super::collector::{DeleteRequest, ReadRequest, delete_tasks, read_statuses};
+use super::creator::{CreateRequest, Creator};
+use super::receipt::UsedReceipts;
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::{Backoff, until_answered};
+use crate::master_worker::batch::optional;
+use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::record::{StatusRecord, is_keyed};
+
+/// A client's drivers, by the server path of the cluster's root.
+#[derive(Default)]
+struct Drivers(Mutex<BTreeMap<String, Weak<Driver>>>);
+
+/// The sending side of the background task, which ends when this is dropped or the client ends.
+///
+/// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries.
+#[derive(Debug)]
+pub(super) struct Driver {
+    pub(super) client: Client,
+    pub(super) paths: Arc<ClusterPaths>,
+    creates: mpsc::UnboundedSender<CreateRequest>,
+    reads: mpsc::UnboundedSender<ReadRequest>,
+    deletes: mpsc::UnboundedSender<DeleteRequest>,
+}
+
+impl Driver {
+    /// Returns the driver for the cluster at `root`, and starts it if necessary.
+    pub(super) fn get(client: &Client, root: &str) -> Arc<Self> {
+        let drivers = if client.is_bound() {
+            client.extension(Drivers::default)
+        } else {
+            client.client_extension(Drivers::default)
+        };
+        // No code panics while holding this lock.
+        let mut drivers = drivers.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = client.complete_path(root);
+        if let Some(driver) = drivers.get(&key).and_then(Weak::upgrade) {
+            return driver;
+        }
+        let driver = Arc::new(Driver::start(client.clone(), ClusterPaths::new(root)));
+        drivers.retain(|_, driver| driver.strong_count() > 0);
+        drivers.insert(key, Arc::downgrade(&driver));
+        driver
+    }
+
+    fn start(client: Client, paths: Arc<ClusterPaths>) -> Self {
+        let (creates, create_requests) = mpsc::unbounded_channel();
+        let (reads, read_requests) = mpsc::unbounded_channel();
+        let (deletes, delete_requests) = mpsc::unbounded_channel();
+        let driver = Driver { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
+        // The client drops spawned work soon after it has ended. Waiting for its state instead would wake the loops on
+        // every reconnect, in an order that simulations cannot reproduce.
+        let (mut is_alive, ended) = oneshot::channel::<()>();
+        client.spawn(async move { is_alive.closed().await });
+        // On the session's own thread, a request needs no more thread switches than a direct call.
+        driver.client.spawn_on_session_thread(async move {
+            let receipts = UsedReceipts::default();
+            let serve = futures_util::future::join3(
+                Creator::new(&client, &paths, &receipts).run(create_requests),
+                read_statuses(&client, read_requests),
+                delete_tasks(&client, &paths, &receipts, delete_requests),
+            );
+            tokio::select! {
+                biased;
+                _ = serve => {}
+                _ = ended => {}
+            }
+        });
+        driver
+    }
+
+    /// Queues the creation of a task. The future returns its name, and dropping it withdraws a request that is unsent.
+    pub(super) fn create(
+        self: &Arc<Self>,
+        data: Bytes,
+        name: Option<String>,
+        replaces: Option<String>,
+    ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
+        let (reply, replied) = oneshot::channel();
+        // If the task has ended, this drops `reply`.
+        drop(self.creates.send(CreateRequest { data, name, replaces, reply }));
+        let driver = Arc::clone(self);
+        async move { replied.await.unwrap_or_else(|_| Err(driver.ended())) }
+    }
+
+    /// Waits until the task has a status. Returns the watch on the task if it has not fired.
+    ///
+    /// One child watch reports both the status and the deletion of the task, and no other task's changes.
+    pub(super) async fn wait(&self, task: &str) -> Result<Option<OneshotWatch>, Error> {
+        let (path, mut backoff) = (self.paths.task(task), Backoff::new());
+        loop {
+            match until_answered(|| self.client.get_children_and_watch(&path)).await {
+                Ok((children, _, watch)) if !children.is_empty() => return Ok(Some(watch)),
+                Ok((_, _, watch)) => {
+                    if watch.changed().await.kind == EventKind::NodeChildrenChanged {
+                        return Ok(None);
+                    }
+                }
+                Err(error) if error.is_no_node() => return Err(Error::TaskNotFound { task: task.to_owned() }),
+                // The server's limit on watches is reached, so poll.
+                Err(error) if error.code() == Some(ErrorCode::BadArguments) => {
+                    let children = optional(until_answered(|| self.client.get_children(&path)).await)?;
+                    if children.is_none_or(|children| !children.is_empty()) {
+                        return Ok(None);
+                    }
+                    backoff.pause().await;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Reads the status of a finished task.
+    pub(super) async fn read_status(&self, task: &str) -> Result<StatusRecord, Error> {
+        let (path, (reply, replied)) = (self.paths.status(task), oneshot::channel());
+        drop(self.reads.send(ReadRequest { path: path.clone(), reply }));
+        match replied.await.map_err(|_| self.ended())?? {
+            Some(data) => StatusRecord::decode(&data, &path),
+            None => Err(Error::TaskNotFound { task: task.to_owned() }),
+        }
+    }
+
+    /// Queues the deletion of a finished task. The receiver resolves afterwards, and dropping it cancels nothing.
+    ///
+    /// A task with an idempotency key stays until it expires, because later submits of the key must find it.
+    pub(super) fn collect(&self, task: &str, watch: Option<OneshotWatch>) -> oneshot::Receiver<()> {
+        let (done, finished) = oneshot::channel();
+        if !is_keyed(task) {
+            drop(self.deletes.send(DeleteRequest { task: task.to_owned(), _watch: watch, _done: done }));
+        }
+        finished
+    }
+
+    /// Returns the error for a request that the background task no longer serves.
+    fn ended(&self) -> Error {
+        let closed = || Error::lost(&self.paths.tasks, LossReason::SessionClosed);
+        self.client.current_session().err().map_or_else(closed, Error::from)
+    }
+}

@@ -1,0 +1,187 @@
+//! The submitter's handle to a task.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::Stream;
+use menagerie_core::wire::CreateMode;
+
+use super::driver::Driver;
+use super::status::{self, TaskStatus};
+use crate::common::codec::CodecError;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::master_worker::batch::optional;
+use crate::master_worker::record::StatusRecord;
+use crate::master_worker::span::SubmitSpan;
+
+/// A function that decodes a task's output.
+pub(super) type Decode<O> = fn(&Bytes) -> Result<O, CodecError>;
+
+pub(super) const DECODE_RAW: Decode<Bytes> = |output| Ok(output.clone());
+
+/// A handle to a submitted task whose output has the type `O`. It continues across session expiries.
+///
+/// Dropping the handle does not cancel the task. Its outcome stays available through
+/// [`TaskClient::attach`](super::TaskClient::attach) until it is collected or expires.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use menagerie_recipes::{Error, master_worker::TaskClient};
+/// let tasks = TaskClient::new();
+/// let name = tasks.submit_raw("resize", "cat.png").await?.name().to_owned();
+/// // Later, possibly in another process:
+/// let task = tasks.attach_raw(name).await?;
+/// assert!(task.cancel().await?);
+/// assert!(matches!(task.result().await, Err(Error::TaskCancelled { .. })));
+/// # Ok(()) });
+/// ```
+pub struct TaskHandle<O> {
+    driver: Arc<Driver>,
+    name: String,
+    decode: Decode<O>,
+    /// The outcome, which is stored here before the task is deleted. All clones share it.
+    outcome: Arc<OnceLock<StatusRecord>>,
+    span: Option<Arc<SubmitSpan>>,
+}
+
+/// The output of a task, together with how it was produced.
+///
+/// ```
+/// # use menagerie_recipes::master_worker::{Master, TaskClient, Worker};
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// # tokio::spawn(Master::new().run());
+/// tokio::spawn(Worker::new().name("worker1").handle_raw("echo", async |input, _| Ok(input)).run());
+/// let done = TaskClient::new().submit_raw("echo", "hello").await?.completed().await?;
+/// assert_eq!((done.worker.as_str(), done.attempts, &done.output[..]), ("worker1", 1, &b"hello"[..]));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CompletedTask<O> {
+    /// The task's name.
+    pub task: String,
+    /// The name of the worker that produced the output.
+    pub worker: String,
+    /// The number of attempts, including the successful one and attempts whose worker died.
+    pub attempts: u32,
+    /// The value that the handler returned.
+    pub output: O,
+}
+
+impl<O> TaskHandle<O> {
+    pub(super) fn new(driver: Arc<Driver>, name: String, decode: Decode<O>, span: Option<Arc<SubmitSpan>>) -> Self {
+        TaskHandle { driver, name, decode, outcome: Arc::default(), span }
+    }
+
+    /// Returns the task's name, such as `task-0000000000`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Waits for the task to finish, *collects* it by deleting its znodes, and returns its output.
+    ///
+    /// The handle and its clones keep the outcome, so this can be called again. A task with an
+    /// [idempotency key](super::Submit::key) is not deleted, and neither is one whose output cannot be decoded. A
+    /// failure to delete the task is only logged.
+    ///
+    /// # Errors
+    /// - [`Error::TaskFailed`] or [`Error::TaskCancelled`] if that is the task's outcome.
+    /// - [`Error::TaskNotFound`] if the task was collected through another handle or has expired.
+    /// - [`Error::Payload`] if the output cannot be decoded.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: another call on this handle or on a clone returns the outcome.
+    pub async fn result(&self) -> Result<O, Error> {
+        Ok(self.completed().await?.output)
+    }
+
+    /// Like [`TaskHandle::result`], but also returns the worker and the number of attempts.
+    pub async fn completed(&self) -> Result<CompletedTask<O>, Error> {
+        if let Some(record) = self.outcome.get() {
+            return decode_outcome(&self.driver, &self.name, record.clone(), self.decode);
+        }
+        let read = async {
+            let watch = self.driver.wait(&self.name).await?;
+            Ok::<_, Error>((self.driver.read_status(&self.name).await?, watch))
+        };
+        let (record, watch) = match read.await {
+            Ok(read) => read,
+            // A clone may have collected the task in the meantime.
+            Err(error) => (self.outcome.get().ok_or(error)?.clone(), None),
+        };
+        let is_first = self.outcome.set(record.clone()).is_ok();
+        let outcome = decode_outcome(&self.driver, &self.name, record, self.decode);
+        if is_first && is_delivered(&outcome) {
+            let _finished = self.driver.collect(&self.name, watch).await;
+        }
+        outcome
+    }
+
+    /// Cancels the task unless it has finished. Returns `true` if its outcome is now *cancelled*.
+    ///
+    /// A waiting task never starts. A running handler is dropped as soon as its worker is notified by the master, and
+    /// its result is discarded. Returns `false` if the task has another outcome or does not exist. Either way, the
+    /// outcome remains until it is [collected](TaskHandle::result) or expires.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the task may or may not be cancelled.
+    pub async fn cancel(&self) -> Result<bool, Error> {
+        let (client, path) = (&self.driver.client, self.driver.paths.status(&self.name));
+        let cancelled = StatusRecord::Cancelled.encode();
+        let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {
+            Ok(_) => return Ok(true),
+            // The status may be from an earlier try whose reply was lost.
+            Err(error) if error.is_node_exists() => optional(until_answered(|| client.get_data(&path)).await)?,
+            Err(error) if error.is_no_node() => None,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(status.is_some_and(|(data, _)| data == cancelled) || self.outcome.get() == Some(&StatusRecord::Cancelled))
+    }
+
+    /// Returns a stream of the task's current status and later changes, which ends when the task finishes.
+    ///
+    /// Short-lived statuses may be skipped. While the task waits, the stream has one watch per worker, whereas
+    /// [`TaskHandle::result`] needs only one. Dropping the stream removes its watches.
+    pub fn status(&self) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<O> {
+        status::watch(Arc::clone(&self.driver), self.name.clone(), Arc::clone(&self.outcome))
+    }
+}
+
+impl<O> Clone for TaskHandle<O> {
+    fn clone(&self) -> Self {
+        let (driver, outcome) = (Arc::clone(&self.driver), Arc::clone(&self.outcome));
+        TaskHandle { driver, name: self.name.clone(), decode: self.decode, outcome, span: self.span.clone() }
+    }
+}
+
+impl<O> fmt::Debug for TaskHandle<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TaskHandle").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+pub(super) fn decode_outcome<O>(
+    driver: &Driver,
+    task: &str,
+    record: StatusRecord,
+    decode: Decode<O>,
+) -> Result<CompletedTask<O>, Error> {
+    let task = task.to_owned();
+    match record {
+        StatusRecord::Done { worker, attempts, output } => match decode(&output) {
+            Ok(output) => Ok(CompletedTask { task, worker, attempts, output }),
+            Err(error) => Err(Error::payload(driver.paths.status(&task), error)),
+        },
+        StatusRecord::Failed { worker, attempts, message } => {
+            Err(Error::TaskFailed { task, worker, attempts, message })
+        }
+        StatusRecord::Cancelled => Err(Error::TaskCancelled { task }),
+    }
+}
+
+/// Returns `true` if `outcome` carries everything that the task's status holds, so that the task can be deleted.
+pub(super) fn is_delivered<T>(outcome: &Result<T, Error>) -> bool {
+    matches!(outcome, Ok(_) | Err(Error::TaskFailed { .. } | Error::TaskCancelled { .. }))
+}

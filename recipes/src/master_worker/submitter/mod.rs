@@ -1,0 +1,218 @@
+//! The client side of a master-worker cluster: submitting tasks, collecting their outcomes and managing dead letters.
+
+mod collector;
+mod creator;
+mod dead_letter;
+mod driver;
+mod handle;
+mod receipt;
+mod results;
+mod status;
+mod submit;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Version};
+
+pub use self::dead_letter::DeadLetter;
+use self::driver::Driver;
+pub use self::handle::{CompletedTask, TaskHandle};
+use self::handle::{DECODE_RAW, Decode};
+pub use self::results::TaskResults;
+pub use self::status::TaskStatus;
+use self::submit::Template;
+pub use self::submit::{Submit, SubmitAll};
+use super::batch::optional;
+#[cfg(feature = "json")]
+use super::kind::{self, TaskKind};
+use super::record::{TaskHistory, TaskRecord};
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::common::retry::until_answered;
+use crate::session::ambient::{self, on_client};
+
+/// A client that submits tasks to a master-worker cluster. It is cheap to clone, and continues across session expiries.
+///
+/// Concurrent submits and collections share requests if they use the same [`Client`] and the same root.
+///
+/// Uses the [ambient client](crate::ambient) unless [`on`](TaskClient::on) sets another one.
+///
+/// ```
+/// # use menagerie_recipes::master_worker::{Master, TaskKind, Worker};
+/// # #[derive(serde::Serialize, serde::Deserialize)] struct Square(u64);
+/// # impl TaskKind for Square { const NAME: &str = "square"; type Output = u64; }
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// # tokio::spawn(Master::new().run());
+/// # tokio::spawn(Worker::new().handle(async |Square(number), _| Ok(number * number)).run());
+/// use menagerie_recipes::master_worker::TaskClient;
+/// let tasks = TaskClient::new();
+/// assert_eq!(tasks.submit(Square(12)).await?.result().await?, 144);
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct TaskClient {
+    client: Option<Client>,
+    root: String,
+    /// The driver that was used last. Keeping it alive saves a request for each later submit.
+    driver: Arc<Mutex<Option<Arc<Driver>>>>,
+}
+
+impl TaskClient {
+    /// Creates a client for the cluster rooted at `/`.
+    pub fn new() -> Self {
+        TaskClient { client: None, root: "/".to_owned(), driver: Arc::default() }
+    }
+
+    on_client!(client);
+
+    /// Sets the root znode of the cluster. The default is `/`.
+    pub fn root(mut self, root: impl Into<String>) -> Self {
+        self.root = root.into();
+        self
+    }
+
+    /// Prepares to submit a task. See [`Submit`] for its options and errors.
+    #[cfg(feature = "json")]
+    #[expect(clippy::needless_pass_by_value, reason = "a task is usually constructed in the call")]
+    pub fn submit<T: TaskKind>(&self, task: T) -> Submit<T::Output> {
+        Template::new(self, T::NAME, kind::decode).one(kind::encode(&task))
+    }
+
+    /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAll`].
+    #[cfg(feature = "json")]
+    pub fn submit_all<'a, T: TaskKind>(
+        &self,
+        tasks: impl IntoIterator<Item = T, IntoIter: Send + 'a>,
+    ) -> SubmitAll<'a, T::Output> {
+        Template::new(self, T::NAME, kind::decode).many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
+    }
+
+    /// Like [`TaskClient::submit`], but the input and the output are bytes.
+    pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> Submit<Bytes> {
+        Template::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
+    }
+
+    /// Like [`TaskClient::submit_all`], but the inputs and the outputs are bytes.
+    pub fn submit_all_raw<'a>(
+        &self,
+        kind: impl Into<String>,
+        payloads: impl IntoIterator<Item: Into<Bytes>, IntoIter: Send + 'a>,
+    ) -> SubmitAll<'a, Bytes> {
+        Template::new(self, kind, DECODE_RAW).many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
+    }
+
+    /// Returns a handle to a task that was submitted earlier, possibly by another process.
+    ///
+    /// `name` is the value of [`TaskHandle::name`]. This method does not check that the task exists.
+    #[cfg(feature = "json")]
+    pub async fn attach<T: TaskKind>(&self, name: impl Into<String>) -> Result<TaskHandle<T::Output>, Error> {
+        self.attach_with(name.into(), kind::decode).await
+    }
+
+    /// Like [`TaskClient::attach`], but returns a stream of the outcomes of many tasks.
+    #[cfg(feature = "json")]
+    pub async fn attach_all<T: TaskKind>(
+        &self,
+        names: impl IntoIterator<Item: Into<String>>,
+    ) -> Result<TaskResults<T::Output>, Error> {
+        let names = check_names(names);
+        Ok(TaskResults::new(self.driver().await?, names, kind::decode, None))
+    }
+
+    /// Like [`TaskClient::attach`], but the output is bytes.
+    pub async fn attach_raw(&self, name: impl Into<String>) -> Result<TaskHandle<Bytes>, Error> {
+        self.attach_with(name.into(), DECODE_RAW).await
+    }
+
+    /// Like [`TaskClient::attach_all`], but the outputs are bytes.
+    pub async fn attach_all_raw(
+        &self,
+        names: impl IntoIterator<Item: Into<String>>,
+    ) -> Result<TaskResults<Bytes>, Error> {
+        let names = check_names(names);
+        Ok(TaskResults::new(self.driver().await?, names, DECODE_RAW, None))
+    }
+
+    /// Returns the name and status of every task that has not been collected, in submission order. Reads every task.
+    pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
+        let driver = self.driver().await?;
+        status::list(&driver.client, &driver.paths).await
+    }
+
+    /// Returns all dead letters with their inputs, oldest first.
+    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, Error> {
+        let driver = self.driver().await?;
+        dead_letter::list(&driver.client, &driver.paths).await
+    }
+
+    /// Atomically replaces the dead letter of `task` with a new task, and returns a handle to that one.
+    ///
+    /// The new task has a new name, the same input and options, all its attempts, and no idempotency key. The failed
+    /// task's outcome does not change.
+    ///
+    /// # Errors
+    /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
+    /// Otherwise the same as for [`Submit`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the dead letter may or may not be requeued. It is never requeued twice.
+    #[cfg(feature = "json")]
+    pub async fn requeue<T: TaskKind>(&self, task: &str) -> Result<TaskHandle<T::Output>, Error> {
+        self.requeue_with(task, Some(T::NAME), kind::decode).await
+    }
+
+    /// Like [`TaskClient::requeue`], but accepts any kind, and the output is bytes.
+    pub async fn requeue_raw(&self, task: &str) -> Result<TaskHandle<Bytes>, Error> {
+        self.requeue_with(task, None, DECODE_RAW).await
+    }
+
+    /// Deletes the dead letter of `task`, if there is one.
+    pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
+        check_name(task)?;
+        let driver = self.driver().await?;
+        let path = driver.paths.dead_letter(task);
+        optional(until_answered(|| driver.client.delete(&path, Version::Any)).await)?;
+        Ok(())
+    }
+
+    async fn requeue_with<O>(&self, task: &str, kind: Option<&str>, decode: Decode<O>) -> Result<TaskHandle<O>, Error> {
+        check_name(task)?;
+        let driver = self.driver().await?;
+        let path = driver.paths.dead_letter(task);
+        let not_found = || Error::DeadLetterNotFound { task: task.to_owned() };
+        let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
+        let record = TaskRecord { history: TaskHistory::default(), ..TaskRecord::decode(&data) };
+        if let Some(expected) = kind {
+            dead_letter::check_kind(task, &record.kind, expected)?;
+        }
+        let name = match driver.create(record.encode(), None, Some(path)).await {
+            // The dead letter was removed after the read.
+            Err(Error::Client(error)) if error.is_no_node() => return Err(not_found()),
+            created => created?,
+        };
+        Ok(TaskHandle::new(driver, name, decode, None))
+    }
+
+    async fn attach_with<O>(&self, name: String, decode: Decode<O>) -> Result<TaskHandle<O>, Error> {
+        check_name(&name)?;
+        Ok(TaskHandle::new(self.driver().await?, name, decode, None))
+    }
+
+    async fn driver(&self) -> Result<Arc<Driver>, Error> {
+        let driver = Driver::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
+        // No code panics while holding this lock.
+        *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&driver));
+        Ok(driver)
+    }
+}
+
+impl Default for TaskClient {
+    fn default() -> Self {
+        TaskClient::new()
+    }
+}
+
+fn check_names(names: impl IntoIterator<Item: Into<String>>) -> Vec<Result<String, Error>> {
+    names.into_iter().map(Into::into).map(|name: String| check_name(&name).map(|()| name)).collect()
+}

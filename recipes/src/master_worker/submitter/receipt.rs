@@ -1,0 +1,166 @@
+//! Receipts, which tell a submitter whether a multi whose reply was lost created its tasks.
+//!
+//! Each submit multi also creates `/receipts/<guid>`. The submitter's next multi deletes it.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Error};
+use menagerie_core::wire::{CreateMode, Stat, Zxid};
+
+use crate::common::random;
+use crate::common::retry::until_answered;
+use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, Op, optional};
+use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX, ensure_directory};
+
+/// The data of a receipt that its submitter created afterwards, so that the lost multi can never be applied.
+const ABORTED: &str = "aborted";
+
+/// The number of consecutive tasks that each step of a search reads at the low end and at the high end.
+const EDGE_PROBES: (u32, u32) = (24, 16);
+
+pub(super) fn new_path(paths: &ClusterPaths) -> String {
+    format!("{}/{}", paths.receipts, random::guid())
+}
+
+/// The receipts that are no longer needed. Deleting them along with another write saves a transaction.
+#[derive(Debug, Default)]
+pub(super) struct UsedReceipts(Mutex<Vec<String>>);
+
+impl UsedReceipts {
+    pub(super) fn add(&self, path: String) {
+        self.paths().push(path);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.paths().is_empty()
+    }
+
+    /// Like [`BatchWriter::commit`], but also deletes the used receipts.
+    pub(super) async fn commit(
+        &self,
+        writer: &mut BatchWriter,
+        client: &Client,
+        mut prefix: Vec<Op>,
+        items: &[&[Op]],
+    ) -> Result<BatchOutcome, Error> {
+        let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
+        prefix.extend(used.iter().cloned().map(Op::Delete));
+        let outcome = match writer.commit(client, &prefix, items).await? {
+            committed @ BatchOutcome::Committed(_) => return Ok(committed),
+            // The receipt is gone, or it cannot be deleted and is left to the master.
+            BatchOutcome::PrefixRejected { op, .. } if op >= first => {
+                used.swap_remove(op - first);
+                BatchOutcome::Retry
+            }
+            outcome => outcome,
+        };
+        self.paths().append(&mut used);
+        Ok(outcome)
+    }
+
+    fn paths(&self) -> MutexGuard<'_, Vec<String>> {
+        // No code panics while holding this lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The fate of a multi whose reply was lost.
+pub(super) enum Resolution {
+    Applied(Zxid),
+    /// The multi was not applied and never will be.
+    NotApplied,
+    /// The master may have deleted the receipt because of its age.
+    Expired,
+}
+
+/// Determines whether the multi that creates `receipt` was applied. `before` is a zxid from before it was sent.
+pub(super) async fn resolve(
+    client: &Client,
+    paths: &ClusterPaths,
+    receipt: &str,
+    before: Zxid,
+) -> Result<Resolution, Error> {
+    loop {
+        match until_answered(|| client.create(receipt, ABORTED, CreateMode::Persistent)).await {
+            Ok(_) => break,
+            Err(error) if error.is_no_node() => ensure_directory(client, &paths.receipts).await?,
+            Err(error) if error.is_node_exists() => {
+                until_answered(|| client.sync(receipt)).await?;
+                match optional(until_answered(|| client.get_data(receipt)).await)? {
+                    Some((data, _)) if data == ABORTED => break,
+                    Some((_, stat)) => return Ok(Resolution::Applied(stat.czxid)),
+                    None => {}
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let (newest_expired, _) = until_answered(|| client.get_data(&paths.receipts)).await?;
+    let may_have_expired = String::from_utf8_lossy(&newest_expired).parse().is_ok_and(|zxid: i64| zxid > before.0);
+    Ok(if may_have_expired { Resolution::Expired } else { Resolution::NotApplied })
+}
+
+/// Returns the sequence number that the next child of a znode gets.
+pub(super) fn next_number(directory: &Stat) -> u32 {
+    // `cversion` counts creations and deletions.
+    directory.cversion.wrapping_add(directory.num_children).cast_unsigned() / 2
+}
+
+/// Finds the sequential tasks that the transaction `zxid` created, and returns their names and data in order.
+///
+/// The transaction created `count` tasks with consecutive numbers, none of them below `lowest`. Only other clients'
+/// tasks that were created while it was in flight lie in between, so one step of the search is usually enough.
+pub(super) async fn find_tasks(
+    client: &Client,
+    paths: &ClusterPaths,
+    zxid: Zxid,
+    lowest: u32,
+    count: u32,
+) -> Result<Vec<(String, Bytes)>, Error> {
+    let end = until_answered(|| client.exists(&paths.tasks)).await?.map_or(0, |stat| next_number(&stat));
+    // The numbers start again if `/tasks` was recreated.
+    let mut range = if lowest < end { lowest } else { 0 }..end;
+    let (mut reader, name) = (BatchReader::new(), |number: u32| format!("{TASK_PREFIX}{number:010}"));
+    let hit = 'search: loop {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let numbers = probes(&range);
+        range = range.start.saturating_add(EDGE_PROBES.0)..range.end.saturating_sub(EDGE_PROBES.1);
+        let probed: Vec<_> = numbers.iter().map(|number| paths.task(&name(*number))).collect();
+        for (number, read) in numbers.into_iter().zip(reader.read_all(client, &probed).await?) {
+            match read.ok().flatten().map(|(_, stat)| stat.czxid) {
+                Some(czxid) if czxid < zxid => range.start = range.start.max(number + 1),
+                Some(czxid) if czxid > zxid => range.end = range.end.min(number),
+                Some(_) => break 'search number,
+                None => {}
+            }
+        }
+    };
+    let names: Vec<_> = (hit.saturating_sub(count - 1)..hit.saturating_add(count)).map(name).collect();
+    let task_paths: Vec<_> = names.iter().map(|name| paths.task(name)).collect();
+    let (mut found, mut next) = (Vec::new(), 0);
+    while next < names.len() {
+        for read in reader.read_some(client, &task_paths[next..]).await? {
+            if let Ok(Some((data, stat))) = read
+                && stat.czxid == zxid
+            {
+                found.push((names[next].clone(), data));
+            }
+            next += 1;
+        }
+    }
+    Ok(found)
+}
+
+/// Chooses the numbers for one step of a search: both ends of `range`, and evenly spaced numbers in between.
+///
+/// The ends guarantee progress where all tasks have been collected, and the others narrow the range where some remain.
+fn probes(range: &Range<u32>) -> BTreeSet<u32> {
+    let (low, high) = (EDGE_PROBES.0 as usize, EDGE_PROBES.1 as usize);
+    let step = range.len().div_ceil(MAX_READ_ITEMS - low - high);
+    range.clone().take(low).chain(range.clone().rev().take(high)).chain(range.clone().step_by(step)).collect()
+}

@@ -1,0 +1,142 @@
+//! The stream of outcomes of many tasks.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures_util::stream::{self, BoxStream, FusedStream};
+use futures_util::{FutureExt, Stream, StreamExt};
+use menagerie_core::client::OneshotWatch;
+use tokio::sync::oneshot;
+
+use super::driver::Driver;
+use super::handle::{Decode, decode_outcome, is_delivered};
+use crate::common::error::Error;
+use crate::master_worker::record::StatusRecord;
+use crate::master_worker::span::SubmitSpan;
+
+/// The number of unfinished tasks that a stream watches at a time. It keeps well below a server's limit on watches.
+const MAX_WATCHED_TASKS: usize = 16_384;
+/// The number of outcomes that a stream reads ahead of its consumer.
+const MAX_BUFFERED_OUTCOMES: usize = 256;
+/// The number of yielded tasks that may await deletion before the stream pauses.
+const MAX_PENDING_DELETIONS: usize = 1024;
+
+/// A finished task's status and watch, with the task's index.
+type IndexedStatus = (usize, Result<(StatusRecord, Option<OneshotWatch>), Error>);
+
+/// The outcomes of many tasks in the order of their completion. Each item has the index of its task in the input.
+///
+/// An item is like the return value of [`TaskHandle::result`](super::TaskHandle::result). A task that could not be
+/// submitted yields that error first. The stream watches the 16,384 oldest tasks that it has not yielded, so a later
+/// task that finishes early is yielded once it is in that window.
+///
+/// Outcomes stay on the server until the stream is polled, and a task is deleted only after its outcome was yielded.
+/// The stream ends once all deletions are done. If it is dropped earlier, the remaining tasks still run, and
+/// [`TaskClient::attach_all`](super::TaskClient::attach_all) can collect them.
+///
+/// ```
+/// # use menagerie_recipes::master_worker::{Master, TaskClient, Worker};
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// # tokio::spawn(Master::new().run());
+/// # tokio::spawn(Worker::new().handle_raw("echo", async |input, _| Ok(input)).run());
+/// use futures_util::StreamExt;
+/// let words = ["one", "two", "three"];
+/// let mut results = TaskClient::new().submit_all_raw("echo", words).await?;
+/// while let Some((index, output)) = results.next().await {
+///     assert_eq!(output?, words[index]);
+/// }
+/// # Ok(()) });
+/// ```
+#[must_use = "the tasks are not collected unless the stream is polled"]
+pub struct TaskResults<O> {
+    driver: Arc<Driver>,
+    names: Arc<[Option<String>]>,
+    decode: Decode<O>,
+    statuses: stream::Fuse<BoxStream<'static, IndexedStatus>>,
+    deletions: VecDeque<oneshot::Receiver<()>>,
+    _span: Option<Arc<SubmitSpan>>,
+}
+
+impl<O> TaskResults<O> {
+    /// Creates the stream from each task's name, or the reason why it was not submitted.
+    pub(super) fn new(
+        driver: Arc<Driver>,
+        submitted: Vec<Result<String, Error>>,
+        decode: Decode<O>,
+        span: Option<Arc<SubmitSpan>>,
+    ) -> Self {
+        let mut rejected: Vec<IndexedStatus> = Vec::new();
+        let names = submitted.into_iter().enumerate();
+        let names: Arc<[_]> =
+            names.map(|(index, name)| name.map_err(|error| rejected.push((index, Err(error)))).ok()).collect();
+        let (source, all_names) = (Arc::clone(&driver), Arc::clone(&names));
+        let waits = (0..names.len()).filter_map(move |index| {
+            let (driver, task) = (Arc::clone(&source), all_names[index].clone()?);
+            Some(async move {
+                let finished = driver.wait(&task).await;
+                (index, driver, task, finished)
+            })
+        });
+        let reads =
+            stream::iter(waits).buffer_unordered(MAX_WATCHED_TASKS).map(|(index, driver, task, finished)| async move {
+                match finished {
+                    Ok(watch) => (index, driver.read_status(&task).await.map(|status| (status, watch))),
+                    Err(error) => (index, Err(error)),
+                }
+            });
+        let statuses = stream::iter(rejected).chain(reads.buffer_unordered(MAX_BUFFERED_OUTCOMES)).boxed().fuse();
+        TaskResults { driver, names, decode, statuses, deletions: VecDeque::new(), _span: span }
+    }
+
+    /// Returns the name of the task at `index` of the input, or `None` if it was not submitted.
+    pub fn name(&self, index: usize) -> Option<&str> {
+        self.names.get(index)?.as_deref()
+    }
+
+    /// Waits until at most `limit` deletions are pending.
+    fn poll_deletions(&mut self, context: &mut Context<'_>, limit: usize) -> Poll<()> {
+        while self.deletions.len() > limit
+            && let Some(deletion) = self.deletions.front_mut()
+        {
+            let _finished = ready!(deletion.poll_unpin(context));
+            self.deletions.pop_front();
+        }
+        Poll::Ready(())
+    }
+}
+
+impl<O> Stream for TaskResults<O> {
+    type Item = (usize, Result<O, Error>);
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        ready!(this.poll_deletions(context, MAX_PENDING_DELETIONS));
+        let Some((index, status)) = ready!(this.statuses.poll_next_unpin(context)) else {
+            return this.poll_deletions(context, 0).map(|()| None);
+        };
+        let output = status.and_then(|(record, watch)| {
+            let task = this.names[index].as_deref().unwrap_or_default();
+            let outcome = decode_outcome(&this.driver, task, record, this.decode);
+            if is_delivered(&outcome) {
+                this.deletions.push_back(this.driver.collect(task, watch));
+            }
+            Ok(outcome?.output)
+        });
+        Poll::Ready(Some((index, output)))
+    }
+}
+
+impl<O> FusedStream for TaskResults<O> {
+    fn is_terminated(&self) -> bool {
+        self.statuses.is_done() && self.deletions.is_empty()
+    }
+}
+
+impl<O> fmt::Debug for TaskResults<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TaskResults").field("tasks", &self.names.len()).finish_non_exhaustive()
+    }
+}

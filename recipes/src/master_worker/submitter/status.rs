@@ -1,0 +1,273 @@
+//! Read-only queries for the status of tasks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::future::poll_fn;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use futures_util::{Stream, StreamExt, stream};
+use menagerie_core::client::{self, Client, OneshotWatch};
+use menagerie_core::wire::Zxid;
+
+use super::driver::Driver;
+use crate::common::error::Error;
+use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
+use crate::master_worker::batch::{BatchReader, optional};
+use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::record::{StatusRecord, TaskHistory, TaskRecord, decode_progress};
+use crate::master_worker::transition::is_finished;
+
+/// The status of a task. `Display` describes it in words, such as `assigned to worker1, attempt 2, 50 %`.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use futures_util::TryStreamExt;
+/// use menagerie_recipes::master_worker::{TaskClient, TaskStatus};
+/// let task = TaskClient::new().submit_raw("resize", "cat.png").await?;
+/// # task.cancel().await?;
+/// let mut statuses = task.status();
+/// while let Some(status) = statuses.try_next().await? {
+///     if let TaskStatus::Assigned { progress: Some(fraction), .. } = status {
+///         println!("{:.0} %", 100.0 * fraction);
+///     }
+/// }
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum TaskStatus {
+    /// The task is waiting for a worker, or for the end of its delay or its backoff.
+    Waiting {
+        /// The number of earlier attempts.
+        attempts: u32,
+        /// The error of the last attempt.
+        last_error: Option<String>,
+    },
+    /// A worker is running the task, or has prefetched it.
+    Assigned {
+        /// The worker's name.
+        worker: String,
+        /// The number of this attempt, starting at 1.
+        attempt: u32,
+        /// The latest progress that the handler has reported, from 0 to 1.
+        progress: Option<f64>,
+    },
+    /// The task succeeded.
+    Done {
+        /// The name of the worker that produced the result.
+        worker: String,
+    },
+    /// The task failed permanently or used all its attempts.
+    Failed {
+        /// The name of the worker of the last attempt.
+        worker: String,
+        /// The error of the last attempt.
+        message: String,
+    },
+    /// The task was cancelled.
+    Cancelled,
+}
+
+/// The worker that has a task, and the task's progress there.
+type Placement = (String, Option<f64>);
+
+impl TaskStatus {
+    /// Returns `true` if the task has finished, so its status cannot change again.
+    pub fn is_final(&self) -> bool {
+        !matches!(self, TaskStatus::Waiting { .. } | TaskStatus::Assigned { .. })
+    }
+
+    fn unfinished(history: TaskHistory, placement: Option<Placement>) -> Self {
+        let attempts = history.attempts();
+        match placement {
+            Some((worker, progress)) => TaskStatus::Assigned { worker, attempt: attempts.saturating_add(1), progress },
+            None => TaskStatus::Waiting { attempts, last_error: history.error },
+        }
+    }
+
+    fn finished(record: StatusRecord) -> Self {
+        match record {
+            StatusRecord::Done { worker, .. } => TaskStatus::Done { worker },
+            StatusRecord::Failed { worker, message, .. } => TaskStatus::Failed { worker, message },
+            StatusRecord::Cancelled => TaskStatus::Cancelled,
+        }
+    }
+}
+
+impl fmt::Display for TaskStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TaskStatus::Waiting { last_error: None, .. } => f.write_str("waiting"),
+            TaskStatus::Waiting { attempts, last_error: Some(error) } => {
+                write!(f, "waiting after attempt {attempts}: {error}")
+            }
+            TaskStatus::Assigned { worker, attempt, progress } => {
+                write!(f, "assigned to {worker}, attempt {attempt}")?;
+                progress.map_or(Ok(()), |fraction| write!(f, ", {:.0} %", 100.0 * fraction))
+            }
+            TaskStatus::Done { worker } => write!(f, "done by {worker}"),
+            TaskStatus::Failed { worker, message } => write!(f, "failed on {worker}: {message}"),
+            TaskStatus::Cancelled => f.write_str("cancelled"),
+        }
+    }
+}
+
+/// Returns the name and status of every task, in submission order. An unreadable task counts as waiting.
+pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(String, TaskStatus)>, Error> {
+    // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
+    let (mut reader, mut placements) = (BatchReader::new(), BTreeMap::new());
+    for worker in children_or_empty(client, &paths.assign).await? {
+        let tasks = children_or_empty(client, &paths.inbox(&worker)).await?;
+        let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(&worker, task)).collect();
+        for (task, read) in tasks.into_iter().zip(reader.read_all(client, &assignments).await?) {
+            let progress = read.ok().flatten().and_then(|(data, _)| decode_progress(&data));
+            placements.insert(task, (worker.clone(), progress));
+        }
+    }
+    let tasks = children_or_empty(client, &paths.tasks).await?;
+    let task_paths: Vec<_> = tasks.iter().map(|task| paths.task(task)).collect();
+    let (mut found, mut next) = (Vec::new(), 0);
+    while next < tasks.len() {
+        let mut finished = Vec::new();
+        for read in reader.read_some(client, &task_paths[next..]).await? {
+            let task = tasks[next].clone();
+            next += 1;
+            let (czxid, history) = match read {
+                Ok(None) => continue,
+                Ok(Some((_, stat))) if is_finished(&stat) => {
+                    finished.push((stat.czxid, task));
+                    continue;
+                }
+                Ok(Some((data, stat))) => (stat.czxid, TaskRecord::decode(&data).history),
+                Err(_unreadable) => (Zxid(0), TaskHistory::default()),
+            };
+            let status = TaskStatus::unfinished(history, placements.remove(&task));
+            found.push((czxid, task, status));
+        }
+        let status_paths: Vec<_> = finished.iter().map(|(_, task)| paths.status(task)).collect();
+        let reads = reader.read_all(client, &status_paths).await?;
+        for (((czxid, task), path), read) in finished.into_iter().zip(&status_paths).zip(reads) {
+            if let Some((data, _)) = read? {
+                found.push((czxid, task, TaskStatus::finished(StatusRecord::decode(&data, path)?)));
+            }
+        }
+    }
+    found.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
+    Ok(found.into_iter().map(|(_, task, status)| (task, status)).collect())
+}
+
+/// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
+/// of the task's handle.
+pub(super) fn watch(
+    driver: Arc<Driver>,
+    task: String,
+    outcome: Arc<OnceLock<StatusRecord>>,
+) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
+    let watcher = StatusWatcher { driver, task, outcome, last: None, history: None, watches: Vec::new() };
+    let step = |watcher: Option<StatusWatcher>| async move {
+        let mut watcher = watcher?;
+        let next = watcher.next().await;
+        let continues = next.as_ref().is_ok_and(|status| !status.is_final());
+        Some((next, continues.then_some(watcher)))
+    };
+    stream::unfold(Some(watcher), step).fuse().boxed()
+}
+
+struct StatusWatcher {
+    driver: Arc<Driver>,
+    task: String,
+    outcome: Arc<OnceLock<StatusRecord>>,
+    last: Option<TaskStatus>,
+    /// The task's history and the `mzxid` at which it was read. This avoids reading the payload for every change.
+    history: Option<(Zxid, TaskHistory)>,
+    /// Watches on every znode that could change the last status.
+    watches: Vec<OneshotWatch>,
+}
+
+impl StatusWatcher {
+    async fn next(&mut self) -> Result<TaskStatus, Error> {
+        loop {
+            if self.last.is_some() {
+                let watches = &mut self.watches;
+                poll_fn(|context| {
+                    let has_fired = watches.iter_mut().any(|watch| watch.poll_changed(context).is_ready());
+                    if has_fired { Poll::Ready(()) } else { Poll::Pending }
+                })
+                .await;
+            }
+            // Keep the old watches until the new ones are set, so that the server's watches are not removed in between.
+            let _old_watches = std::mem::take(&mut self.watches);
+            let status = match self.read().await? {
+                Some(status) => status,
+                None => match self.outcome.get() {
+                    Some(record) => TaskStatus::finished(record.clone()),
+                    None => return Err(Error::TaskNotFound { task: self.task.clone() }),
+                },
+            };
+            if self.last.as_ref() != Some(&status) {
+                return Ok(self.last.insert(status).clone());
+            }
+        }
+    }
+
+    /// Reads the status and sets the watches. Returns `None` if the task is gone.
+    async fn read(&mut self) -> Result<Option<TaskStatus>, Error> {
+        // Read the task last, so that a task that finishes in the meantime is seen as done, not waiting.
+        let placement = self.find_placement().await?;
+        let (client, paths) = (&self.driver.client, &self.driver.paths);
+        let path = paths.task(&self.task);
+        let Some((_, stat, watch)) = optional(until_answered(|| client.get_children_and_watch(&path)).await)? else {
+            return Ok(None);
+        };
+        self.watches.push(watch);
+        if is_finished(&stat) {
+            let path = paths.status(&self.task);
+            let status = optional(until_answered(|| client.get_data(&path)).await)?;
+            return status.map(|(data, _)| StatusRecord::decode(&data, &path).map(TaskStatus::finished)).transpose();
+        }
+        if self.history.as_ref().is_none_or(|(mzxid, _)| *mzxid != stat.mzxid) {
+            let task = optional(until_answered(|| client.get_data(&path)).await)?;
+            self.history = task.map(|(data, stat)| (stat.mzxid, TaskRecord::decode(&data).history));
+        }
+        Ok(self.history.clone().map(|(_, history)| TaskStatus::unfinished(history, placement)))
+    }
+
+    async fn find_placement(&mut self) -> Result<Option<Placement>, client::Error> {
+        if let Some(TaskStatus::Assigned { worker, .. }) = self.last.clone()
+            && let Some(placement) = self.read_assignment(worker).await?
+        {
+            return Ok(Some(placement));
+        }
+        let driver = Arc::clone(&self.driver);
+        let (client, paths) = (&driver.client, &driver.paths);
+        let Some((workers, _, watch)) =
+            optional(until_answered(|| client.get_children_and_watch(&paths.assign)).await)?
+        else {
+            self.watches.push(until_answered(|| client.exists_and_watch(&paths.assign)).await?.1);
+            return Ok(None);
+        };
+        self.watches.push(watch);
+        let assignments: Vec<_> = workers.iter().map(|worker| paths.assignment(worker, &self.task)).collect();
+        let calls: Vec<_> = assignments.iter().map(|path| client.exists_and_watch(path)).collect();
+        let mut holder = None;
+        for ((worker, path), call) in workers.into_iter().zip(&assignments).zip(calls) {
+            let (found, watch) = await_or_retry(call, || client.exists_and_watch(path)).await?;
+            self.watches.push(watch);
+            holder = found.map(|_| worker).or(holder);
+        }
+        match holder {
+            Some(worker) => self.read_assignment(worker).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn read_assignment(&mut self, worker: String) -> Result<Option<Placement>, client::Error> {
+        let (client, path) = (&self.driver.client, self.driver.paths.assignment(&worker, &self.task));
+        let read = optional(until_answered(|| client.get_data_and_watch(&path)).await)?;
+        Ok(read.map(|(data, _, watch)| {
+            self.watches.push(watch);
+            (worker, decode_progress(&data))
+        }))
+    }
+}

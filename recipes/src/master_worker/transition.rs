@@ -1,0 +1,256 @@
+//! The ways in which an assignment ends, and the operations that record each of them. This is the only code that counts
+//! attempts.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Error, Version};
+use menagerie_core::wire::Stat;
+use tracing::{debug, warn};
+
+use super::batch::{Op, is_conflict, optional};
+use super::paths::{ClusterPaths, ensure_directory, relative};
+use super::record::{StatusRecord, TaskRecord};
+use crate::common::metrics;
+use crate::common::retry::until_answered;
+use crate::execution::error::HandlerError;
+
+/// A task is isolated after it was assigned to this many workers that died.
+const MAX_SHARED_DEATHS: u32 = 2;
+
+/// Further deaths count as failures even if they are shared, because an isolated task may never get an idle worker.
+///
+/// One poison task cannot cause this many for another task: both are isolated after [`MAX_SHARED_DEATHS`], and two
+/// isolated tasks never share a worker.
+const MAX_UNCOUNTED_DEATHS: u32 = 2 * MAX_SHARED_DEATHS;
+
+/// Returns `true` if the task with this `Stat` has a status or had one.
+///
+/// A task has no other children. One whose status is gone is being collected in the shell, and must not run again.
+pub(super) fn is_finished(task: &Stat) -> bool {
+    task.cversion != 0
+}
+
+/// A task that is assigned to a worker.
+#[derive(Debug, Clone)]
+pub(super) struct Assignment {
+    pub(super) worker: String,
+    pub(super) task: String,
+    /// The version of the task znode. It increases whenever an assignment ends without an outcome, so it distinguishes
+    /// two assignments of the same task to the same worker.
+    pub(super) version: i32,
+    pub(super) record: TaskRecord,
+}
+
+/// The end of an assignment, ready to be written.
+#[derive(Debug)]
+pub(super) struct Transition {
+    assignment: Assignment,
+    ending: Ending,
+    ops: Vec<Op>,
+}
+
+#[derive(Debug)]
+enum Ending {
+    Done(Bytes),
+    Retry,
+    HandBack,
+    DeadLetter,
+    /// A failure whose task is too large to be copied to the dead letters.
+    Fail,
+    /// Deletes only the assignment.
+    Unassign,
+}
+
+impl Assignment {
+    /// Ends the assignment with the result of its handler.
+    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> Transition {
+        let error = match result {
+            Ok(output) => return self.end(paths, Ending::Done(output)),
+            Err(error) => error,
+        };
+        let TaskRecord { history, options, .. } = &mut self.record;
+        (history.failures, history.isolate) = (history.failures.saturating_add(1), false);
+        history.set_error(&self.worker, error.message());
+        let delay = options.retry.next_delay(history.failures, &error);
+        options.delay = delay.unwrap_or_default();
+        self.end(paths, if delay.is_some() { Ending::Retry } else { Ending::DeadLetter })
+    }
+
+    /// Ends the assignment without using an attempt.
+    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> Transition {
+        self.record.options.delay = Duration::ZERO;
+        self.end(paths, Ending::HandBack)
+    }
+
+    /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
+    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> Transition {
+        let TaskRecord { history, options, .. } = &mut self.record;
+        let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
+        if is_failure {
+            history.failures = history.failures.saturating_add(1);
+        } else {
+            history.deaths += 1;
+        }
+        let max_attempts = options.retry.max_attempts;
+        history.isolate |= history.deaths >= MAX_SHARED_DEATHS || history.attempts() >= max_attempts.saturating_sub(1);
+        history.set_error(&self.worker, "the worker died or lost its session");
+        options.delay = Duration::ZERO;
+        let is_exhausted = is_failure && history.failures >= max_attempts;
+        let inbox = paths.inbox(&self.worker);
+        let mut transition = self.end(paths, if is_exhausted { Ending::DeadLetter } else { Ending::Retry });
+        if !was_alone {
+            // The inbox may be emptied in several multis, or by several masters. Its `mzxid` shows that the last
+            // remaining assignment was not alone either.
+            transition.ops.push(Op::Set(inbox, Bytes::new(), Version::Any));
+        }
+        transition
+    }
+
+    fn end(self, paths: &ClusterPaths, ending: Ending) -> Transition {
+        let ops = self.ops(paths, &ending);
+        Transition { assignment: self, ending, ops }
+    }
+
+    fn ops(&self, paths: &ClusterPaths, ending: &Ending) -> Vec<Op> {
+        let Assignment { worker, task, record, .. } = self;
+        let (version, unassign) = (Version::Is(self.version), Op::Delete(paths.assignment(worker, task)));
+        let (worker, attempts) = (worker.clone(), self.attempts(ending));
+        let status = match ending {
+            Ending::Unassign => return vec![unassign],
+            Ending::Retry | Ending::HandBack => {
+                return vec![Op::Set(paths.task(task), record.encode(), version), unassign];
+            }
+            Ending::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
+            Ending::DeadLetter | Ending::Fail => {
+                StatusRecord::Failed { worker, attempts, message: record.history.error.clone().unwrap_or_default() }
+            }
+        };
+        let mut ops =
+            vec![Op::Check(paths.task(task), version), Op::Create(paths.status(task), status.encode()), unassign];
+        if matches!(ending, Ending::DeadLetter) {
+            ops.push(Op::Create(paths.dead_letter(task), record.encode()));
+        }
+        ops
+    }
+
+    fn attempts(&self, ending: &Ending) -> u32 {
+        self.record.history.attempts().saturating_add(u32::from(matches!(ending, Ending::Done(_))))
+    }
+}
+
+impl Transition {
+    /// Removes the assignment of a task that is finished or deleted.
+    pub(super) fn unassign(paths: &ClusterPaths, worker: &str, task: &str) -> Self {
+        let (worker, task) = (worker.to_owned(), task.to_owned());
+        Assignment { worker, task, version: 0, record: TaskRecord::default() }.end(paths, Ending::Unassign)
+    }
+
+    pub(super) fn ops(&self) -> &[Op] {
+        &self.ops
+    }
+
+    /// Returns `true` if the transition writes the task's status.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(self.ending, Ending::Done(_) | Ending::DeadLetter | Ending::Fail)
+    }
+
+    /// Returns `true` if the transition records how an attempt ended.
+    pub(super) fn ends_attempt(&self) -> bool {
+        !matches!(self.ending, Ending::HandBack | Ending::Unassign)
+    }
+
+    /// Replaces a transition that is too large for a request with a smaller one.
+    pub(super) fn shrink(&mut self, paths: &ClusterPaths, limit: &str) {
+        let mut assignment = self.assignment.clone();
+        *self = match &self.ending {
+            Ending::Done(output) => {
+                let message = format!("the output of {} bytes is too large: {limit}", output.len());
+                assignment.complete(paths, Err(HandlerError::permanent(message)))
+            }
+            Ending::Retry | Ending::DeadLetter | Ending::Fail => {
+                let history = &mut assignment.record.history;
+                let error = history.error.take().unwrap_or_default();
+                history.set_error(&assignment.worker, &format!("{error} (the task is too large to keep: {limit})"));
+                assignment.end(paths, Ending::Fail)
+            }
+            Ending::HandBack | Ending::Unassign => assignment.end(paths, Ending::Unassign),
+        };
+    }
+
+    /// Logs the transition and records its metrics, after it was committed.
+    pub(super) fn report(&self) {
+        let Assignment { worker, task, record, .. } = &self.assignment;
+        let (attempts, error) = (self.assignment.attempts(&self.ending), record.history.error.as_deref());
+        match self.ending {
+            Ending::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
+            Ending::DeadLetter | Ending::Fail => {
+                warn!(task, worker, attempts, error, "task failed and will not be retried");
+                metrics::task_attempts(&record.kind, "failed", attempts);
+            }
+            Ending::Retry => debug!(task, worker, attempts, error, "task will be retried"),
+            Ending::HandBack | Ending::Unassign => debug!(task, worker, "assignment removed"),
+        }
+    }
+}
+
+/// Removes the cause of `error` if a dead letter could not be created. Returns `true` if a retry can now succeed.
+///
+/// Task names with an idempotency key are reused, and the newer dead letter replaces the older one.
+pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &ClusterPaths, error: &Error) -> bool {
+    let Some(path) = error.path().filter(|path| relative(path, &paths.dead).is_some()) else { return false };
+    if error.is_node_exists() {
+        optional(until_answered(|| client.delete(path, Version::Any)).await).is_ok()
+    } else {
+        error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
+    }
+}
+
+/// Returns `true` if a transition was rejected because its task or its assignment has changed.
+pub(super) fn is_obsolete(paths: &ClusterPaths, error: &Error) -> bool {
+    is_conflict(error) && error.path().is_none_or(|path| relative(path, &paths.dead).is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Applies events to a task with three attempts: `s` is a shared death, `a` a death alone and `f` a failure.
+    /// Returns the state after each: `r` to retry, `i` to retry in isolation and `d` for a dead letter.
+    fn states(events: &str) -> String {
+        let paths = ClusterPaths::new("/");
+        let mut assignment =
+            Assignment { worker: "w".into(), task: "t".into(), version: 0, record: TaskRecord::default() };
+        let mut states = String::new();
+        for event in events.chars() {
+            let transition = match event {
+                'f' => assignment.complete(&paths, Err("busy".into())),
+                _ => assignment.after_death(&paths, event == 'a'),
+            };
+            let is_isolated = transition.assignment.record.history.isolate;
+            states.push(match (transition.is_final(), is_isolated) {
+                (true, _) => 'd',
+                (false, true) => 'i',
+                (false, false) => 'r',
+            });
+            assignment = transition.assignment;
+        }
+        states
+    }
+
+    /// Regression test: a task that had shared two deaths with a poison task became a dead letter when it then lost one
+    /// worker by itself.
+    #[test]
+    fn shared_deaths_use_no_attempt_even_after_a_death_alone() {
+        let cases = [("fff", "rrd"), ("aaa", "rid"), ("ssaaa", "riiid"), ("fsaa", "riid"), ("ssssfff", "riiirrd")];
+        for (events, expected) in cases {
+            assert_eq!(states(events), expected, "{events}");
+        }
+    }
+
+    /// Regression test: a poison task that always ran beside a long task killed workers forever.
+    #[test]
+    fn task_that_is_never_alone_kills_a_limited_number_of_workers() {
+        assert_eq!(states("sssssss"), "riiiiid");
+    }
+}

@@ -1,0 +1,135 @@
+//! A handler's view of the attempt that it runs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::Zxid;
+use tokio::sync::Notify;
+
+use crate::guard::fence::{FencedMulti, FencingToken};
+use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::transition::Assignment;
+
+/// The value of [`Attempt::progress`] while there is nothing to write. It is the bit pattern of a NaN.
+const NO_PROGRESS: u64 = u64::MAX;
+
+/// The second argument of a handler: it describes the current attempt, reports progress and fences writes.
+///
+/// ```
+/// use menagerie_recipes::master_worker::Worker;
+/// use menagerie_recipes::client::Version;
+/// let worker = Worker::new().handle_raw("restock", async |amount, ctx| {
+///     println!("{}, attempt {}", ctx.task(), ctx.attempt());
+///     ctx.progress(0.5);
+///     // The write succeeds only while this attempt has the task.
+///     ctx.fenced().set_data("/stock", amount, Version::Any).commit().await?;
+///     Ok("ok".into())
+/// });
+/// # drop(worker);
+/// ```
+#[derive(Debug, Clone)]
+pub struct TaskContext(pub(super) Arc<Attempt>);
+
+/// The state that the attempts of one registration share.
+#[derive(Debug)]
+pub(super) struct Registration {
+    /// A handle that is bound to the session that owns the registration.
+    pub(super) client: Client,
+    pub(super) paths: Arc<ClusterPaths>,
+    pub(super) czxid: Zxid,
+    pub(super) progress_reported: Notify,
+}
+
+/// The state of one attempt, which its handler and the worker's loop share.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) assignment: Assignment,
+    /// The czxid of the assignment znode.
+    czxid: Zxid,
+    registration: Arc<Registration>,
+    /// Set by the handler's start or by a hand-back, whichever comes first.
+    is_claimed: AtomicBool,
+    is_over: AtomicBool,
+    progress: AtomicU64,
+}
+
+impl TaskContext {
+    /// Returns the task's name, such as `task-0000000000`.
+    pub fn task(&self) -> &str {
+        &self.0.assignment.task
+    }
+
+    /// Returns the number of this attempt, starting at 1.
+    ///
+    /// The count includes attempts whose worker died. It can exceed the task's `max_attempts`, because a death that
+    /// another task may have caused does not use up an attempt.
+    pub fn attempt(&self) -> u32 {
+        self.0.assignment.record.history.attempts().saturating_add(1)
+    }
+
+    /// Reports the finished share of the work, from 0 to 1. The submitter sees it in
+    /// [`TaskStatus::Assigned`](crate::master_worker::TaskStatus::Assigned).
+    ///
+    /// This only stores the value, so it can be called in a tight loop. The worker writes the latest values of its
+    /// tasks at most five times a second. Values outside the range are clamped, and NaN is ignored.
+    pub fn progress(&self, fraction: f64) {
+        if !fraction.is_nan()
+            && self.0.progress.swap(fraction.clamp(0.0, 1.0).to_bits(), Ordering::AcqRel) == NO_PROGRESS
+        {
+            self.0.registration.progress_reported.notify_one();
+        }
+    }
+
+    /// Returns `true` if this attempt is over: it timed out, the task was cancelled, or the worker has lost the task.
+    ///
+    /// An async handler is then dropped at its next await point. A blocking handler should check this regularly and
+    /// return. Its result is discarded.
+    pub fn is_cancelled(&self) -> bool {
+        self.0.is_over.load(Ordering::Acquire)
+    }
+
+    /// Returns the submitter's [trace context](crate::master_worker::Submit::trace_context), if it set one.
+    pub fn trace_context(&self) -> Option<&str> {
+        self.0.assignment.record.options.trace_context.as_deref()
+    }
+
+    /// Returns a fencing token for external resources. It increases each time the task is assigned.
+    pub fn token(&self) -> FencingToken {
+        self.0.czxid.into()
+    }
+
+    /// Starts a batch of writes that is applied only while this attempt has the task. It fails if the task has been
+    /// assigned again, even to the same worker.
+    pub fn fenced(&self) -> FencedMulti {
+        let (Assignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
+        let assignment = registration.paths.assignment(worker, task);
+        FencedMulti::new(&registration.client, [assignment.as_str()])
+            .while_version(registration.paths.task(task), *version)
+    }
+}
+
+impl Attempt {
+    pub(super) fn new(assignment: Assignment, czxid: Zxid, registration: Arc<Registration>) -> Arc<Self> {
+        let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
+        Arc::new(Attempt { assignment, czxid, registration, is_claimed, is_over, progress })
+    }
+
+    /// Returns `true` for the first caller only: either the handler may start, or the task can be handed back.
+    pub(super) fn claim(&self) -> bool {
+        !self.is_claimed.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn end(&self) {
+        self.is_over.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_progress(&self) -> bool {
+        self.progress.load(Ordering::Acquire) != NO_PROGRESS
+    }
+
+    /// Returns the progress that was reported since the last call.
+    pub(super) fn take_progress(&self) -> Option<f64> {
+        Some(self.progress.swap(NO_PROGRESS, Ordering::AcqRel)).filter(|bits| *bits != NO_PROGRESS).map(f64::from_bits)
+    }
+}

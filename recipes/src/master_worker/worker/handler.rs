@@ -1,0 +1,87 @@
+//! Handlers with their types erased, and the execution of one attempt.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::context::TaskContext;
+use crate::common::codec::CodecError;
+use crate::common::metrics;
+use crate::execution::attempt::run_attempt;
+use crate::execution::error::HandlerError;
+use crate::execution::slots::HandlerSlot;
+use crate::master_worker::span::run_span;
+
+pub(super) type HandlerResult = Result<Bytes, HandlerError>;
+
+/// A handler together with its codecs. It keeps the slot for as long as it runs.
+pub(super) type ErasedHandler =
+    Arc<dyn Fn(Bytes, TaskContext, HandlerSlot) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
+
+/// The functions that decode a handler's input and encode its output.
+pub(super) struct Codecs<I, O> {
+    pub(super) decode: fn(&Bytes) -> Result<I, CodecError>,
+    pub(super) encode: fn(&O) -> Result<Bytes, CodecError>,
+}
+
+impl Codecs<Bytes, Bytes> {
+    pub(super) const RAW: Self = Codecs { decode: |input| Ok(input.clone()), encode: |output| Ok(output.clone()) };
+}
+
+impl<I: Send + 'static, O: Send + 'static> Codecs<I, O> {
+    pub(super) fn erase_async<F, Fut>(self, handler: F) -> ErasedHandler
+    where
+        F: FnOnce(I, TaskContext) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<O, HandlerError>> + Send + 'static,
+    {
+        let Codecs { decode, encode } = self;
+        Arc::new(move |payload, context, slot| {
+            let handler = handler.clone();
+            let run = async move {
+                let _slot = slot;
+                let input = decode(&payload).map_err(|error| codec_error("decode the input", &error))?;
+                let output = handler(input, context).await?;
+                encode(&output).map_err(|error| codec_error("encode the output", &error))
+            };
+            run.boxed()
+        })
+    }
+
+    pub(super) fn erase_blocking<F>(self, handler: F) -> ErasedHandler
+    where
+        F: Fn(I, TaskContext) -> Result<O, HandlerError> + Send + Sync + 'static,
+    {
+        let (Codecs { decode, encode }, handler) = (self, Arc::new(handler));
+        Arc::new(move |payload, context, slot: HandlerSlot| {
+            let handler = Arc::clone(&handler);
+            let run = move || {
+                let input = decode(&payload).map_err(|error| codec_error("decode the input", &error))?;
+                encode(&handler(input, context)?).map_err(|error| codec_error("encode the output", &error))
+            };
+            slot.run_blocking(run).boxed()
+        })
+    }
+}
+
+fn codec_error(action: &str, error: &CodecError) -> HandlerError {
+    HandlerError::permanent(format!("cannot {action}: {error}"))
+}
+
+/// Runs the handler for one attempt, in the task's span and with the task's timeout.
+pub(super) async fn execute(handler: Option<ErasedHandler>, context: TaskContext, slot: HandlerSlot) -> HandlerResult {
+    let record = &context.0.assignment.record;
+    if let Some(field) = record.invalid_fields.first() {
+        return Err(HandlerError::permanent(format!("the task has the unknown or invalid field {field:?}")));
+    }
+    let handler = handler.ok_or_else(|| format!("this worker has no handler for {:?}", record.kind))?;
+    let (span, started) = (run_span(context.task(), record, context.attempt()), Instant::now());
+    let call = async { handler(record.payload.clone(), context.clone(), slot).await };
+    let result = run_attempt(record.options.timeout, call).instrument(span).await;
+    context.0.end();
+    metrics::task_duration(&record.kind, if result.is_ok() { "done" } else { "failed" }, started.elapsed());
+    result
+}

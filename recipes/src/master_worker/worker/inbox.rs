@@ -1,0 +1,443 @@
+//! The loop of a registered worker: read new assignments, start their handlers, and write one multi of outcomes.
+//!
+//! The loop has one request in flight at a time, and each request covers the work that accumulated during the previous
+//! one. Handlers run in tasks of their own. The loop changes its state only after a reply, so it is cancel safe.
+//!
+//! The loop must not call `yield_now`: tokio would keep it on the thread of a handler that it has just spawned, and
+//! that handler may compute for a long time.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use menagerie_core::client::{self, AddWatchMode, EventKind, PersistentWatch, Version, WatchedEvent};
+use menagerie_core::wire::Zxid;
+use tokio::sync::watch;
+use tokio::task::{self, AbortHandle, JoinError, JoinSet};
+use tokio::time::{Instant, sleep_until};
+use tracing::{debug, warn};
+
+use super::Worker;
+use super::context::{Attempt, Registration, TaskContext};
+use super::handler::{HandlerResult, execute};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::{Backoff, until_answered};
+use crate::execution::attempt::panic_error;
+use crate::execution::drain::Drainable;
+use crate::execution::slots::HandlerSlots;
+use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, NodeRead, Op, optional};
+use crate::master_worker::event::WorkerEvent;
+use crate::master_worker::paths::{ensure_directory, relative};
+use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
+use crate::master_worker::transition::{Assignment, Transition, is_finished, is_obsolete, make_room_for_dead_letter};
+
+/// The minimum time between two writes of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) struct Inbox<'a> {
+    worker: &'a Worker,
+    registration: Arc<Registration>,
+    path: String,
+    slots: &'a HandlerSlots,
+    abandoned: watch::Receiver<usize>,
+    watch: Option<PersistentWatch>,
+    needs_listing: bool,
+    entries: BTreeMap<String, Entry>,
+    /// The tasks whose assignment must be read.
+    stale: BTreeSet<String>,
+    /// The tasks to leave alone until `retry_at`, because a request for them was denied.
+    deferred: BTreeSet<String>,
+    retry_at: Option<Instant>,
+    backoff: Backoff,
+    handlers: JoinSet<Option<HandlerResult>>,
+    /// The task name of each member of `handlers`.
+    handler_tasks: BTreeMap<task::Id, String>,
+    /// The slots and the draining flag in the registration, or `None` if they are unknown.
+    advertised: Option<(usize, bool)>,
+    is_draining: bool,
+    next_progress: Instant,
+    reader: BatchReader,
+    writer: BatchWriter,
+}
+
+/// An assignment in the inbox.
+struct Entry {
+    czxid: Zxid,
+    phase: Phase,
+}
+
+enum Phase {
+    /// The handler is running or waiting for a slot.
+    Active(ActiveAttempt),
+    Ending(Box<Transition>),
+}
+
+/// Cancels its handler when it is dropped.
+struct ActiveAttempt {
+    attempt: Arc<Attempt>,
+    handler: AbortHandle,
+    /// The operations that write the latest progress, until they are committed.
+    progress: Option<[Op; 2]>,
+}
+
+impl Drop for ActiveAttempt {
+    fn drop(&mut self) {
+        self.attempt.end();
+        self.handler.abort();
+    }
+}
+
+impl Entry {
+    fn pending_ops(&self) -> Option<&[Op]> {
+        match &self.phase {
+            Phase::Active(active) => active.progress.as_ref().map(|ops| &ops[..]),
+            Phase::Ending(transition) => Some(transition.ops()),
+        }
+    }
+
+    /// Returns `true` if the entry has an attempt whose outcome is not stored yet.
+    fn has_work(&self) -> bool {
+        !matches!(&self.phase, Phase::Ending(transition) if !transition.ends_attempt())
+    }
+}
+
+impl Drainable for Inbox<'_> {
+    async fn run(&mut self) -> Result<(), Error> {
+        loop {
+            while let Some(event) = self.watch.as_mut().and_then(|watch| watch.next().now_or_never()?) {
+                self.on_event(&event);
+            }
+            if self.needs_listing {
+                self.list().await?;
+            }
+            self.read_stale().await?;
+            self.collect_outcomes();
+            if self.write().await? {
+                continue;
+            }
+            if self.is_draining && self.entries.is_empty() {
+                return Ok(());
+            }
+            self.wait().await;
+        }
+    }
+
+    fn stop_taking(&mut self) {
+        self.is_draining = true;
+        self.forget_request_in_flight();
+        self.hand_back(Attempt::claim);
+    }
+
+    fn has_started_jobs(&self) -> bool {
+        self.entries.values().any(Entry::has_work)
+    }
+
+    fn cancel_running(&mut self) {
+        self.forget_request_in_flight();
+        self.collect_outcomes();
+        self.hand_back(|_| true);
+    }
+}
+
+impl<'a> Inbox<'a> {
+    /// Creates the loop for a worker that has registered with `record`.
+    pub(super) fn new(
+        worker: &'a Worker,
+        registration: Registration,
+        record: &WorkerRecord,
+        slots: &'a HandlerSlots,
+    ) -> Self {
+        Inbox {
+            worker,
+            path: registration.paths.inbox(&worker.name),
+            registration: Arc::new(registration),
+            slots,
+            abandoned: slots.abandoned(),
+            watch: None,
+            needs_listing: true,
+            entries: BTreeMap::new(),
+            stale: BTreeSet::new(),
+            deferred: BTreeSet::new(),
+            retry_at: None,
+            backoff: Backoff::new(),
+            handlers: JoinSet::new(),
+            handler_tasks: BTreeMap::new(),
+            advertised: Some((record.slots, false)),
+            is_draining: false,
+            next_progress: Instant::now(),
+            reader: BatchReader::new(),
+            writer: BatchWriter::new(),
+        }
+    }
+
+    fn forget_request_in_flight(&mut self) {
+        (self.needs_listing, self.advertised) = (true, None);
+    }
+
+    fn wanted_slots(&self) -> usize {
+        if self.is_draining { 0 } else { self.worker.capacity(*self.abandoned.borrow()) }
+    }
+
+    fn on_event(&mut self, event: &WatchedEvent) {
+        match (event.kind, relative(&event.path, &self.path)) {
+            (EventKind::NodeDataChanged, _) | (EventKind::NodeCreated, None) => {}
+            (EventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
+            // The event may be older than the last read, so read again to get the current state.
+            (EventKind::NodeCreated | EventKind::NodeDeleted, Some(task)) => self.stale.extend([task.to_owned()]),
+            // The inbox was deleted, events were missed, or the session has ended, which the listing then reports.
+            _ => self.needs_listing = true,
+        }
+    }
+
+    async fn wait(&mut self) {
+        if self.retry_at.is_none() {
+            self.backoff = Backoff::new();
+        }
+        let has_progress =
+            |entry: &Entry| matches!(&entry.phase, Phase::Active(active) if active.attempt.has_progress());
+        let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
+        let deadline = progress_due.into_iter().chain(self.retry_at).min();
+        let Some(watch) = &mut self.watch else { return };
+        tokio::select! {
+            biased;
+            event = watch.next() => match event {
+                Some(event) => self.on_event(&event),
+                None => self.needs_listing = true,
+            },
+            Some(joined) = self.handlers.join_next_with_id() => self.on_joined(joined),
+            Ok(()) = self.abandoned.changed() => {}
+            () = self.registration.progress_reported.notified() => {}
+            () = sleep_until(deadline.unwrap_or(self.next_progress)), if deadline.is_some() => {}
+        }
+    }
+
+    async fn list(&mut self) -> Result<(), client::Error> {
+        let (client, path) = (&self.registration.client, &self.path);
+        if self.watch.is_none() {
+            self.watch = Some(until_answered(|| client.watch(path, AddWatchMode::PersistentRecursive)).await?);
+        }
+        // After a reconnect, the new server may not have applied this worker's earlier writes yet.
+        until_answered(|| client.sync(path)).await?;
+        let tasks = optional(until_answered(|| client.get_children(path)).await)?;
+        if tasks.is_none() && !self.is_draining {
+            ensure_directory(client, path).await?;
+        }
+        self.stale.extend(tasks.into_iter().flatten().chain(self.entries.keys().cloned()));
+        self.needs_listing = false;
+        Ok(())
+    }
+
+    async fn read_stale(&mut self) -> Result<(), client::Error> {
+        if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.stale.append(&mut self.deferred);
+        }
+        if self.stale.is_empty() {
+            return Ok(());
+        }
+        let Registration { client, paths, .. } = &*self.registration;
+        let name = &self.worker.name;
+        let pairs: Vec<_> =
+            self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();
+        let mut reads = self.reader.read_all(client, &pairs).await?.into_iter();
+        let mut new = Vec::new();
+        for task in std::mem::take(&mut self.stale) {
+            let (Some(assignment), Some(record)) = (reads.next(), reads.next()) else { break };
+            match self.on_read(&task, assignment, record) {
+                Ok(assigned) => new.extend(assigned),
+                Err(error) => self.defer(task, &error),
+            }
+        }
+        new.sort_by_key(|(assignment, _)| Reverse(assignment.record.options.priority));
+        for (assignment, czxid) in new {
+            self.start(assignment, czxid);
+        }
+        Ok(())
+    }
+
+    /// Updates a task's entry. Returns the assignment and its czxid if the task must be started.
+    fn on_read(
+        &mut self,
+        task: &str,
+        assignment: NodeRead,
+        record: NodeRead,
+    ) -> Result<Option<(Assignment, Zxid)>, client::Error> {
+        // An assignment that is older than the registration belonged to a dead worker. The master counts the death.
+        let czxid = assignment?.map(|(_, stat)| stat.czxid).filter(|czxid| *czxid > self.registration.czxid);
+        let Some(czxid) = czxid else {
+            self.drop_entry(task);
+            return Ok(None);
+        };
+        let unfinished = record?.filter(|(_, stat)| !is_finished(stat));
+        if unfinished.is_some() && self.entries.get(task).is_some_and(|entry| entry.czxid == czxid) {
+            return Ok(None);
+        }
+        self.drop_entry(task);
+        let (worker, task) = (self.worker.name.clone(), task.to_owned());
+        let Some((data, stat)) = unfinished else {
+            let phase = Phase::Ending(Box::new(Transition::unassign(&self.registration.paths, &worker, &task)));
+            self.entries.insert(task, Entry { czxid, phase });
+            return Ok(None);
+        };
+        Ok(Some((Assignment { worker, task, version: stat.version, record: TaskRecord::decode(&data) }, czxid)))
+    }
+
+    fn drop_entry(&mut self, task: &str) {
+        if self.entries.remove(task).is_some_and(|entry| entry.has_work()) {
+            debug!(task, "task is no longer assigned to this worker");
+            self.worker.listener.emit(WorkerEvent::Dropped { task: task.to_owned() });
+        }
+    }
+
+    fn start(&mut self, assignment: Assignment, czxid: Zxid) {
+        let task = assignment.task.clone();
+        if self.wanted_slots() == 0 {
+            let phase = Phase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
+            self.entries.insert(task, Entry { czxid, phase });
+            return;
+        }
+        let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
+        let attempt = Attempt::new(assignment, czxid, Arc::clone(&self.registration));
+        let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
+        let handler = self.handlers.spawn(async move {
+            let slot = slot.await;
+            if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
+        });
+        self.handler_tasks.insert(handler.id(), task.clone());
+        let phase = Phase::Active(ActiveAttempt { attempt, handler, progress: None });
+        self.entries.insert(task, Entry { czxid, phase });
+    }
+
+    /// Turns finished handlers and new progress into pending writes.
+    fn collect_outcomes(&mut self) {
+        while let Some(joined) = self.handlers.try_join_next_with_id() {
+            self.on_joined(joined);
+        }
+        if self.wanted_slots() == 0 {
+            self.hand_back(Attempt::claim);
+        }
+        let (now, paths) = (Instant::now(), &self.registration.paths);
+        if now < self.next_progress {
+            return;
+        }
+        for (task, entry) in &mut self.entries {
+            if let Phase::Active(active) = &mut entry.phase
+                && let Some(fraction) = active.attempt.take_progress()
+            {
+                active.progress = Some([
+                    Op::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
+                    Op::Set(paths.assignment(&self.worker.name, task), encode_progress(fraction), Version::Any),
+                ]);
+                self.next_progress = now + PROGRESS_INTERVAL;
+            }
+        }
+    }
+
+    fn on_joined(&mut self, joined: Result<(task::Id, Option<HandlerResult>), JoinError>) {
+        let (id, result) = joined
+            .unwrap_or_else(|error| (error.id(), error.try_into_panic().ok().map(|panic| Err(panic_error(&*panic)))));
+        if let Some(task) = self.handler_tasks.remove(&id)
+            && let Some(result) = result
+            && let Some(entry) = self.entries.get_mut(&task)
+            && let Phase::Active(active) = &entry.phase
+            && active.handler.id() == id
+        {
+            let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
+            entry.phase = Phase::Ending(Box::new(transition));
+        }
+    }
+
+    /// Cancels the active attempts that `select` accepts, and queues their hand-back.
+    fn hand_back(&mut self, select: impl Fn(&Attempt) -> bool) {
+        for entry in self.entries.values_mut() {
+            if let Phase::Active(active) = &entry.phase
+                && select(&active.attempt)
+            {
+                let transition = active.attempt.assignment.clone().hand_back(&self.registration.paths);
+                entry.phase = Phase::Ending(Box::new(transition));
+            }
+        }
+    }
+
+    /// Sends one multi of pending writes. Returns `false` if there are none.
+    async fn write(&mut self) -> Result<bool, Error> {
+        let registration = Arc::clone(&self.registration);
+        let (client, paths) = (&registration.client, &registration.paths);
+        // The master must see the new capacity no later than the slots that this multi frees.
+        let wanted = (self.wanted_slots(), self.is_draining);
+        let mut prefix = Vec::new();
+        if self.advertised != Some(wanted) {
+            let record = self.worker.record(wanted.0, wanted.1);
+            prefix.push(Op::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
+        }
+        let writable = self.entries.iter().filter(|(task, _)| !self.deferred.contains(*task));
+        let pending: Vec<_> = writable.filter_map(|(task, entry)| Some((task, entry.pending_ops()?))).collect();
+        if pending.is_empty() && prefix.is_empty() {
+            return Ok(false);
+        }
+        let batch = self.writer.fit(pending.iter().map(|(_, ops)| *ops));
+        let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, _)| (*task).clone()).collect();
+        match self.writer.commit(client, &prefix, &batch).await? {
+            BatchOutcome::Committed(_) => {
+                self.advertised = Some(wanted);
+                for task in tasks {
+                    self.on_committed(task);
+                }
+            }
+            BatchOutcome::Retry => {}
+            BatchOutcome::Unknown(_) => {
+                self.needs_listing = true;
+                self.advertised = self.advertised.filter(|_| prefix.is_empty());
+            }
+            BatchOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
+                return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
+            }
+            BatchOutcome::PrefixRejected { error, .. } => {
+                warn!(%error, "cannot update the worker's registration");
+                self.advertised = Some(wanted);
+            }
+            BatchOutcome::Rejected { item, error, .. } => {
+                let task = tasks.swap_remove(item);
+                if is_obsolete(paths, &error) {
+                    self.drop_entry(&task);
+                    self.stale.insert(task);
+                } else if !make_room_for_dead_letter(client, paths, &error).await {
+                    // Giving up the assignment would only make another worker repeat the work.
+                    self.defer(task, &error);
+                }
+            }
+            BatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
+                Some(Phase::Ending(transition)) => transition.shrink(paths, &limit),
+                Some(Phase::Active(active)) => active.progress = None,
+                None => {}
+            },
+        }
+        Ok(true)
+    }
+
+    fn on_committed(&mut self, task: String) {
+        match self.entries.get_mut(&task).map(|entry| &mut entry.phase) {
+            Some(Phase::Active(active)) => active.progress = None,
+            Some(Phase::Ending(transition)) => {
+                transition.report();
+                let is_final = transition.is_final();
+                self.entries.remove(&task);
+                if is_final {
+                    self.worker.listener.emit(WorkerEvent::Committed { task });
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn defer(&mut self, task: String, error: &client::Error) {
+        if self.backoff.is_initial() {
+            warn!(task, %error, "server rejected a request for a task; retrying until it succeeds");
+        }
+        if self.retry_at.is_none() {
+            self.retry_at = Some(Instant::now() + self.backoff.next_delay());
+        }
+        self.deferred.insert(task);
+    }
+}

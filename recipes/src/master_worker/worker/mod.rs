@@ -1,0 +1,343 @@
+//! The worker, which registers itself and executes the tasks in its inbox.
+
+mod context;
+mod handler;
+mod inbox;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::Zxid;
+use tracing::{info, warn};
+
+use self::context::Registration;
+pub use self::context::TaskContext;
+use self::handler::{Codecs, ErasedHandler};
+use self::inbox::Inbox;
+use super::event::{EventCallback, WorkerEvent};
+#[cfg(feature = "json")]
+use super::kind::{self, TaskKind};
+use super::paths::ClusterPaths;
+use super::record::{WorkerRecord, check_word, default_name};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::Backoff;
+use crate::common::shutdown::ShutdownSignal;
+use crate::execution::drain::{DEFAULT_GRACE_PERIOD, Drainable, flush, run_and_drain};
+use crate::execution::error::HandlerError;
+use crate::execution::slots::HandlerSlots;
+use crate::guard::held::{HeldResource, HoldOptions};
+use crate::reliable_write::parents::ParentPolicy;
+use crate::session::ambient::{self, on_client};
+use crate::session::binding::next_session;
+use crate::wait_queue::exclusive::ExclusiveClaim;
+
+/// A worker that executes the tasks assigned by a [`Master`](super::Master), using one handler per task kind.
+///
+/// A handler's error, panic or timeout ends one attempt. If no server responds for so long that the session may have
+/// expired, the worker cancels its handlers. If the session has survived, the worker then hands their tasks back, which
+/// uses no attempt. If it has expired, the worker registers again, and for its tasks this counts as a death.
+///
+/// Uses the [ambient client](crate::ambient) unless [`on`](Worker::on) sets another one.
+///
+/// ```
+/// # use menagerie_recipes::master_worker::TaskKind;
+/// # #[derive(serde::Serialize, serde::Deserialize)] struct Count(String);
+/// # impl TaskKind for Count { const NAME: &str = "count"; type Output = usize; }
+/// # #[derive(serde::Serialize, serde::Deserialize)] struct Sum(u64);
+/// # impl TaskKind for Sum { const NAME: &str = "sum"; type Output = u64; }
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// # let shutdown = async {};
+/// use std::sync::Arc;
+/// use menagerie_recipes::master_worker::Worker;
+/// let text = Arc::new(tokio::sync::RwLock::new(String::from("to be or not to be")));
+/// Worker::new()
+///     .concurrency(8)
+///     .handle(async move |Count(word), _| Ok(text.read().await.matches(&word).count()))
+///     .handle_blocking(|Sum(last), _| Ok((1..=last).sum()))
+///     .run_until(shutdown)
+///     .await?;
+/// # Ok(()) });
+/// ```
+#[must_use = "a worker does nothing until `run` is awaited"]
+pub struct Worker {
+    client: Option<Client>,
+    root: String,
+    name: String,
+    concurrency: usize,
+    prefetch: usize,
+    grace_period: Duration,
+    handlers: BTreeMap<String, ErasedHandler>,
+    /// A kind that was given more than one handler, which `run` reports.
+    duplicate_kind: Option<String>,
+    listener: EventCallback<WorkerEvent>,
+}
+
+impl Worker {
+    /// Creates a worker for the cluster rooted at `/`.
+    pub fn new() -> Self {
+        Worker {
+            client: None,
+            root: "/".to_owned(),
+            name: default_name(),
+            concurrency: std::thread::available_parallelism().map_or(1, NonZero::get),
+            prefetch: 0,
+            grace_period: DEFAULT_GRACE_PERIOD,
+            handlers: BTreeMap::new(),
+            duplicate_kind: None,
+            listener: EventCallback::default(),
+        }
+    }
+
+    on_client!(client);
+
+    /// Sets the root znode of the cluster. The default is `/`.
+    pub fn root(mut self, root: impl Into<String>) -> Self {
+        self.root = root.into();
+        self
+    }
+
+    /// Sets the name of the worker's znode under `/workers`. The default consists of the host name, the process ID and
+    /// a random suffix.
+    ///
+    /// Names are exclusive. A second worker with the same name waits until the first one is gone.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    /// Sets how many handlers run at a time. The default is the number of CPUs, and the minimum is 1.
+    pub fn concurrency(mut self, handlers: usize) -> Self {
+        self.concurrency = handlers.max(1);
+        self
+    }
+
+    /// Sets how many tasks the worker accepts beyond its [concurrency](Worker::concurrency). The default is 0.
+    ///
+    /// Prefetching hides the round trips between two tasks, which matters if a task takes only milliseconds. A
+    /// prefetched task waits for this worker even if another one becomes idle or a more urgent task arrives.
+    pub fn prefetch(mut self, tasks: usize) -> Self {
+        self.prefetch = tasks;
+        self
+    }
+
+    /// Sets how long running handlers may take to finish after a [shutdown](Worker::run_until) request. The default is
+    /// 20 seconds.
+    pub fn grace_period(mut self, period: Duration) -> Self {
+        self.grace_period = period;
+        self
+    }
+
+    /// Sets the async handler for tasks of kind `T`. The master assigns a worker only the kinds that it handles.
+    ///
+    /// The closure is cloned for each attempt, so it can capture state with `async move` if that state is `Clone`. Put
+    /// large or shared state in an `Arc`. An input that cannot be decoded fails its task permanently.
+    ///
+    /// The handler's future is dropped when the attempt times out, the task is cancelled or the worker loses the task.
+    /// A handler that computes for a long time without awaiting does not endanger the session, but it delays the other
+    /// work of its runtime. Use [`Worker::handle_blocking`] for such a handler.
+    #[cfg(feature = "json")]
+    pub fn handle<T, F, Fut>(self, handler: F) -> Self
+    where
+        T: TaskKind,
+        F: FnOnce(T, TaskContext) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<T::Output, HandlerError>> + Send + 'static,
+    {
+        self.with_handler(T::NAME, Codecs { decode: kind::decode, encode: kind::encode }.erase_async(handler))
+    }
+
+    /// Sets a blocking handler for tasks of kind `T`. It runs on tokio's blocking thread pool.
+    ///
+    /// A thread cannot be stopped. After a timeout or a cancellation the attempt ends at once, but the handler keeps
+    /// its slot until it returns, and the worker accepts fewer tasks until then. The runtime's shutdown also waits for
+    /// it. A handler that takes long should therefore check [`TaskContext::is_cancelled`].
+    #[cfg(feature = "json")]
+    pub fn handle_blocking<T, F>(self, handler: F) -> Self
+    where
+        T: TaskKind,
+        F: Fn(T, TaskContext) -> Result<T::Output, HandlerError> + Send + Sync + 'static,
+    {
+        self.with_handler(T::NAME, Codecs { decode: kind::decode, encode: kind::encode }.erase_blocking(handler))
+    }
+
+    /// Like [`Worker::handle`], but the input and the output are bytes.
+    pub fn handle_raw<F, Fut>(self, kind: impl Into<String>, handler: F) -> Self
+    where
+        F: FnOnce(Bytes, TaskContext) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Bytes, HandlerError>> + Send + 'static,
+    {
+        self.with_handler(kind, Codecs::RAW.erase_async(handler))
+    }
+
+    /// Like [`Worker::handle_blocking`], but the input and the output are bytes.
+    pub fn handle_raw_blocking<F>(self, kind: impl Into<String>, handler: F) -> Self
+    where
+        F: Fn(Bytes, TaskContext) -> Result<Bytes, HandlerError> + Send + Sync + 'static,
+    {
+        self.with_handler(kind, Codecs::RAW.erase_blocking(handler))
+    }
+
+    /// Sets a callback for events. It is called from the worker's own async task and must not block.
+    pub fn on_event(mut self, listener: impl Fn(WorkerEvent) + Send + Sync + 'static) -> Self {
+        self.listener = EventCallback::new(listener);
+        self
+    }
+
+    /// Registers the worker and executes tasks, continuing in the client's next session after each expiry.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a name is invalid or a kind has two handlers. Also fails if the client has ended or the
+    /// server rejects a request that the worker depends on.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the running handlers and unregisters the worker. For its tasks this counts as a
+    /// worker death; [`Worker::run_until`] avoids that.
+    pub async fn run(self) -> Result<Infallible, Error> {
+        self.run_until(pending::<()>()).await?;
+        // Without a shutdown signal, `run_until` returns only errors.
+        pending().await
+    }
+
+    /// Like [`Worker::run`], but drains the worker and returns when `shutdown` resolves.
+    ///
+    /// The worker receives no more tasks, and hands back the tasks that it has not started. Running handlers get the
+    /// [grace period](Worker::grace_period) to finish, and are then cancelled and handed back too. A hand-back uses no
+    /// attempt. If no server responds, this returns at most eight seconds after the grace period.
+    pub async fn run_until(mut self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
+        check_word("worker name", &self.name)?;
+        self.handlers.keys().try_for_each(|kind| check_word("task kind", kind))?;
+        if let Some(kind) = &self.duplicate_kind {
+            return Err(Error::Invalid(format!(
+                "the task kind {kind:?} has two handlers; give each kind its own name"
+            )));
+        }
+        let shutdown = ShutdownSignal::from_future(async move { drop(shutdown.await) });
+        let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
+        let Some(client) = selected.transpose()? else { return Ok(()) };
+        let (mut session, paths) = (client.bind_session(), ClusterPaths::new(&self.root));
+        // Blocking handlers outlive a registration, so their slots must too.
+        let slots = HandlerSlots::new(self.concurrency);
+        while !shutdown.is_requested() {
+            match self.work(&session, &paths, &slots, &shutdown).await {
+                Err(Error::SessionExpired) if shutdown.is_requested() => {}
+                Err(Error::SessionExpired) => session = next_session(&client)?,
+                Err(Error::Lost { loss, .. }) if loss != LossReason::SessionClosed => {}
+                end => end?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Registers, and executes tasks until shutdown or the loss of the registration.
+    async fn work(
+        &self,
+        client: &Client,
+        paths: &Arc<ClusterPaths>,
+        slots: &HandlerSlots,
+        shutdown: &ShutdownSignal,
+    ) -> Result<(), Error> {
+        let abandoned = *slots.abandoned().borrow();
+        let record = self.record(self.capacity(abandoned), false);
+        let registered = shutdown.run_until_requested(self.register(client, paths, &record)).await;
+        let Some(mut held) = registered.transpose()? else { return Ok(()) };
+        info!(worker = self.name, "worker registered");
+        self.listener.emit(WorkerEvent::Registered);
+        let registration = Registration {
+            client: client.clone(),
+            paths: Arc::clone(paths),
+            czxid: Zxid(held.token().number()),
+            progress_reported: tokio::sync::Notify::new(),
+        };
+        let mut inbox = Inbox::new(self, registration, &record, slots);
+        let end = loop {
+            let loss = tokio::select! {
+                biased;
+                loss = held.lost() => loss,
+                end = run_and_drain(&mut inbox, shutdown, self.grace_period) => break end,
+            };
+            if loss != LossReason::DeadlinePassed {
+                break Err(Error::lost(held.path(), loss));
+            }
+            // Sessions survive an outage of the whole service. Unregistering would then count as a death.
+            warn!(worker = self.name, "the session may have expired; cancelling the running handlers");
+            inbox.cancel_running();
+            let regained = shutdown.run_until_requested(held.regain()).await;
+            if let Err(error) = regained.unwrap_or_else(|| Err(Error::lost(held.path(), loss))) {
+                break Err(error);
+            }
+        };
+        drop(inbox);
+        info!(worker = self.name, ?end, "worker no longer registered");
+        self.listener.emit(WorkerEvent::Unregistered);
+        // If this fails or is not sent, the master removes the inbox.
+        let _remove_inbox = end.is_ok().then(|| client.delete(&paths.inbox(&self.name), Version::Any));
+        match flush(shutdown, held.release()).await {
+            Some(Err(error)) if error.is_session_over() => Err(error),
+            _ => end,
+        }
+    }
+
+    /// Waits until the worker is registered, recreating the cluster's directories if they are deleted.
+    async fn register(
+        &self,
+        client: &Client,
+        paths: &ClusterPaths,
+        record: &WorkerRecord,
+    ) -> Result<HeldResource, Error> {
+        let claim = ExclusiveClaim {
+            client: client.clone(),
+            path: paths.worker(&self.name),
+            payload: record.encode(),
+            parents: ParentPolicy::Require,
+            counter_path: None,
+        };
+        let mut backoff = Backoff::new();
+        loop {
+            paths.ensure(client).await?;
+            match claim.acquire(HoldOptions::until_expiry("worker")).await {
+                Err(Error::Client(error)) if error.is_no_node() => {
+                    warn!(worker = self.name, %error, "master-worker directories were deleted; recreating them");
+                    backoff.pause().await;
+                }
+                acquired => return Ok(acquired?.held),
+            }
+        }
+    }
+
+    fn with_handler(mut self, kind: impl Into<String>, handler: ErasedHandler) -> Self {
+        let kind: String = kind.into();
+        if self.handlers.insert(kind.clone(), handler).is_some() {
+            self.duplicate_kind = Some(kind);
+        }
+        self
+    }
+
+    /// Returns how many tasks the worker accepts while `abandoned` blocking handlers occupy slots.
+    fn capacity(&self, abandoned: usize) -> usize {
+        match self.concurrency.saturating_sub(abandoned) {
+            0 => 0,
+            free => free.saturating_add(self.prefetch),
+        }
+    }
+
+    fn record(&self, slots: usize, is_draining: bool) -> WorkerRecord {
+        WorkerRecord { slots, kinds: Some(self.handlers.keys().cloned().collect()), is_draining }
+    }
+}
+
+impl Default for Worker {
+    fn default() -> Self {
+        Worker::new()
+    }
+}
+
+impl std::fmt::Debug for Worker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Worker").field("name", &self.name).field("root", &self.root).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,331 @@
+//! Runs a handler for each item of a queue, with retries, dead letters and graceful shutdown.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use menagerie_core::wire::ErrorCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::JoinSet;
+use tracing::{Instrument, debug, debug_span, warn};
+
+use super::delivery::Delivery;
+use super::prefetch::Prefetcher;
+use super::take::QueueConsumer;
+use crate::common::error::Error;
+use crate::common::shutdown::ShutdownSignal;
+use crate::execution::attempt::run_attempt;
+use crate::execution::drain::{DEFAULT_GRACE_PERIOD, Drainable, run_and_drain};
+use crate::execution::error::HandlerError;
+use crate::execution::retry_policy::RetryPolicy;
+use crate::guard::fence::FencingToken;
+
+/// The maximum number of failed items that a consumer holds during their backoff, in a layout without delays.
+const MAX_ITEMS_IN_BACKOFF: usize = 256;
+
+/// How long the last delivery of an item waits for the other handlers to finish.
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+type ItemHandler<T> = Arc<dyn Fn(T, ItemContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
+
+/// A consumer that calls a handler for each item. Created by [`Queue::consume`](super::Queue::consume).
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// # let shutdown = async {};
+/// use std::time::Duration;
+/// use menagerie_recipes::Queue;
+/// Queue::<u32>::at("/numbers")
+///     .consume(4, async |number, _| if number > 0 { Ok(()) } else { Err("zero".into()) })
+///     .timeout(Duration::from_secs(30))
+///     .backoff(Duration::from_millis(100), Duration::from_secs(10))
+///     .run_until(shutdown)
+///     .await?;
+/// # Ok(()) });
+/// ```
+#[must_use = "nothing is consumed until `run` or `run_until` is awaited"]
+pub struct ConsumeBuilder<T> {
+    consumer: QueueConsumer<T>,
+    handler: ItemHandler<T>,
+    concurrency: u16,
+    timeout: Option<Duration>,
+    retry: RetryPolicy,
+    grace_period: Duration,
+}
+
+/// Information about the delivery that a handler is processing.
+///
+/// ```
+/// use menagerie_recipes::Queue;
+/// let consumer = Queue::<String>::at("/mails").consume(1, async |mail, context| {
+///     println!("{mail}: attempt {} of {}", context.attempt(), context.item());
+///     Ok(())
+/// });
+/// # drop(consumer);
+/// ```
+#[derive(Debug, Clone)]
+pub struct ItemContext {
+    item: String,
+    attempt: u32,
+    token: FencingToken,
+}
+
+impl ItemContext {
+    /// Returns the path of the item's znode.
+    pub fn item(&self) -> &str {
+        &self.item
+    }
+
+    /// Returns the delivery count of the item, starting at 1. It includes deliveries to consumers that crashed.
+    pub fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// Returns the fencing token, which is higher for each later delivery.
+    pub fn token(&self) -> FencingToken {
+        self.token
+    }
+}
+
+impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
+    pub(super) fn new<F, Fut>(mut consumer: QueueConsumer<T>, concurrency: usize, handler: F) -> Self
+    where
+        F: FnOnce(T, ItemContext) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        let mut retry = RetryPolicy::default();
+        retry.max_attempts = *Arc::make_mut(&mut consumer.config).max_deliveries.get_or_insert(retry.max_attempts);
+        ConsumeBuilder {
+            consumer,
+            handler: Arc::new(move |payload, context| handler.clone()(payload, context).boxed()),
+            concurrency: u16::try_from(concurrency.max(1)).unwrap_or(u16::MAX),
+            timeout: None,
+            retry,
+            grace_period: DEFAULT_GRACE_PERIOD,
+        }
+    }
+
+    /// Sets the time limit for one delivery, after which the handler's future is dropped and the delivery counts as
+    /// failed. There is no limit by default.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the backoff after the first failure, which doubles with each further failure up to `max`. The defaults are
+    /// one second and five minutes. Each delay is chosen at random between half of the backoff and all of it.
+    ///
+    /// If the queue's [layout](super::QueueLayout) does not support delays, the consumer holds the item during the
+    /// backoff. It takes no new items while it holds 256 of them.
+    pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
+        (self.retry.backoff, self.retry.max_backoff) = (first, max);
+        self
+    }
+
+    /// Sets how long running handlers may take to finish after a [shutdown](Self::run_until) request. The default is 20
+    /// seconds.
+    pub fn grace_period(mut self, period: Duration) -> Self {
+        self.grace_period = period;
+        self
+    }
+
+    /// Consumes items, continuing in the client's next session after each expiry.
+    ///
+    /// # Errors
+    /// Fails if the client has ended or the server rejects a request. The errors of handlers are not returned.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the running handlers and returns their items to the queue. Their deliveries count;
+    /// [`run_until`](Self::run_until) avoids that.
+    pub async fn run(self) -> Result<Infallible, Error> {
+        self.run_until(pending::<()>()).await?;
+        // Without a shutdown signal, `run_until` returns only errors.
+        pending().await
+    }
+
+    /// Like [`run`](Self::run), but drains the consumer and returns when `shutdown` resolves.
+    ///
+    /// The consumer takes no more items and releases the prefetched ones. Running handlers get the [grace
+    /// period](Self::grace_period) to finish. They are then cancelled, and their deliveries do not count. If no server
+    /// responds, this returns at most four seconds after the grace period.
+    pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
+        let ConsumeBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
+        let shutdown = ShutdownSignal::from_future(shutdown.map(drop));
+        let (cancel, cancelled) = oneshot::channel::<Infallible>();
+        let runner = Arc::new(ItemRunner {
+            handler,
+            timeout,
+            retry,
+            slots: Arc::new(Semaphore::new(concurrency.into())),
+            concurrency,
+            shutdown: shutdown.clone(),
+            cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
+        });
+        let work = Arc::clone(&runner).consume(Prefetcher::new(consumer)).boxed();
+        run_and_drain(&mut RunningConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period).await
+    }
+}
+
+impl<T> fmt::Debug for ConsumeBuilder<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConsumeBuilder")
+            .field("path", &self.consumer.config.root)
+            .field("concurrency", &self.concurrency)
+            .finish_non_exhaustive()
+    }
+}
+
+struct RunningConsumer<T> {
+    work: BoxFuture<'static, Result<(), Error>>,
+    runner: Arc<ItemRunner<T>>,
+    /// Dropping this sender cancels the handlers.
+    cancel: Option<oneshot::Sender<Infallible>>,
+}
+
+impl<T> Drainable for RunningConsumer<T> {
+    fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
+        &mut self.work
+    }
+
+    // `ItemRunner` follows the shutdown signal itself.
+    fn stop_taking(&mut self) {}
+
+    fn has_started_jobs(&self) -> bool {
+        self.runner.slots.available_permits() < self.runner.concurrency.into()
+    }
+
+    fn cancel_running(&mut self) {
+        self.cancel = None;
+    }
+}
+
+/// The settings and signals that the tasks of one consumer share.
+struct ItemRunner<T> {
+    handler: ItemHandler<T>,
+    timeout: Option<Duration>,
+    retry: RetryPolicy,
+    slots: Arc<Semaphore>,
+    concurrency: u16,
+    shutdown: ShutdownSignal,
+    /// Triggered at the end of the grace period.
+    cancelled: ShutdownSignal,
+}
+
+impl<T: Send + Sync + 'static> ItemRunner<T> {
+    /// Takes and processes items until shutdown, and then waits until every item is settled.
+    async fn consume(self: Arc<Self>, mut prefetcher: Prefetcher<T>) -> Result<(), Error> {
+        let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
+        loop {
+            let mut next = pin!(self.take(&mut prefetcher));
+            let taken = loop {
+                let has_room = tasks.len() < usize::from(self.concurrency) + MAX_ITEMS_IN_BACKOFF;
+                tokio::select! {
+                    biased;
+                    // A task is aborted only when its runtime shuts down.
+                    Some(settled) = tasks.join_next() => settled.unwrap_or(Ok(()))?,
+                    taken = &mut next, if has_room => break taken?,
+                }
+            };
+            let Some((delivery, slot)) = taken else { break };
+            let span = debug_span!("queue.consume", item = delivery.item(), attempt = delivery.attempt());
+            tasks.spawn(Arc::clone(&self).process(delivery, slot).map(ignore_loss).instrument(span));
+        }
+        drop(prefetcher);
+        while let Some(settled) = tasks.join_next().await {
+            settled.unwrap_or(Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// Waits for a free slot and an item. Returns `None` after a shutdown request.
+    async fn take(&self, prefetcher: &mut Prefetcher<T>) -> Result<Option<(Delivery<T>, OwnedSemaphorePermit)>, Error> {
+        let Some(mut slot) = self.acquire_slots(1).await else { return Ok(None) };
+        let mut has_waited = false;
+        while let Some(delivery) = prefetcher.next_until(&self.shutdown).await? {
+            if delivery.attempt() < self.retry.max_attempts.max(2) {
+                drop(slot.split(slot.num_permits() - 1));
+                return Ok(Some((delivery, slot)));
+            }
+            // The earlier deliveries may have crashed their consumers. Run the last one alone, so that another crash
+            // does not use up the last delivery of an unrelated item.
+            if has_waited {
+                return Ok(Some((delivery, slot)));
+            }
+            if let Ok(others) = Arc::clone(&self.slots).try_acquire_many_owned((self.concurrency - 1).into()) {
+                slot.merge(others);
+                return Ok(Some((delivery, slot)));
+            }
+            // Do not hold the item while the other handlers finish, because one of them may crash.
+            ignore_loss(delivery.hand_back().await)?;
+            let others = tokio::time::timeout(ISOLATION_TIMEOUT, self.acquire_slots(self.concurrency - 1)).await;
+            if let Ok(Some(others)) = others {
+                slot.merge(others);
+            }
+            has_waited = true;
+        }
+        Ok(None)
+    }
+
+    async fn acquire_slots(&self, count: u16) -> Option<OwnedSemaphorePermit> {
+        self.shutdown.run_until_requested(Arc::clone(&self.slots).acquire_many_owned(count.into())).await?.ok()
+    }
+
+    /// Runs the handler for one delivery, and then acknowledges, retries, rejects or hands back the item.
+    async fn process(self: Arc<Self>, delivery: Delivery<T>, slot: OwnedSemaphorePermit) -> Result<(), Error> {
+        let (delivery, payloads) = delivery.split_payloads();
+        if self.shutdown.is_requested() {
+            return delivery.hand_back().await;
+        }
+        let attempt = delivery.attempt();
+        let context = ItemContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
+        let call = async {
+            for payload in payloads {
+                (self.handler)(payload, context.clone()).await?;
+            }
+            Ok(())
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = run_attempt(self.timeout, call) => Some(outcome),
+            _ = delivery.lost() => None,
+            () = self.cancelled.requested() => None,
+        };
+        let error = match outcome {
+            None => return delivery.hand_back().await,
+            Some(Ok(())) => return delivery.ack().await,
+            Some(Err(error)) => error,
+        };
+        let Some(delay) = self.retry.next_delay(attempt, &error) else { return delivery.reject(error.message()).await };
+        debug!(error = error.message(), ?delay, "queue item will be retried");
+        if delivery.supports_delays() {
+            return delivery.nack_after(delay).await;
+        }
+        drop(slot);
+        self.shutdown.run_until_requested(tokio::time::sleep(delay)).await;
+        delivery.nack().await
+    }
+}
+
+/// Ignores the errors after which an item is either settled or delivered again. If the client has ended, the next take
+/// reports that.
+fn ignore_loss(settled: Result<(), Error>) -> Result<(), Error> {
+    match settled {
+        Err(
+            error @ (Error::Lost { .. } | Error::SessionExpired | Error::Indeterminate { .. } | Error::Timeout { .. }),
+        ) => {
+            debug!(%error, "queue item may be delivered again");
+            Ok(())
+        }
+        // The item is delivered again, and then moved without the error message, or skipped.
+        Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+            warn!(%error, "queue item too large to requeue or to move to the dead letters; releasing it");
+            Ok(())
+        }
+        settled => settled,
+    }
+}

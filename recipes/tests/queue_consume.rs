@@ -1,0 +1,174 @@
+//! Tests for `Queue::consume`: retries, dead letters, concurrency, draining and session expiry.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use menagerie_core::wire::Zxid;
+use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueLayout};
+use menagerie_recipes::{HandlerError, LossPolicy};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use crate::queue::{put, queue};
+use crate::support::{TestResult, eventually, expire_and_wait, soon, start_with_client};
+
+const BACKOFF: Duration = Duration::from_millis(2);
+
+async fn wait_until_empty(queue: &Queue<String>) -> TestResult {
+    eventually("the queue is empty", async || Ok(queue.len().await?), |items| *items == 0).await.map(drop)
+}
+
+#[tokio::test]
+async fn failures_are_retried_and_then_become_dead_letters_with_the_last_error() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for layout in [QueueLayout::Native, QueueLayout::Curator] {
+        let queue = queue(&client, &service.path(&format!("{layout:?}")), layout).max_deliveries(2);
+        put(&queue, &["flaky", "fails", "panics", "hangs", "permanent"]).await?;
+        let consumer = queue.consume(4, async |job: String, context| match job.as_str() {
+            "flaky" if context.attempt() == 2 => Ok(()),
+            "panics" => std::panic::resume_unwind(Box::new("on purpose")),
+            "hangs" => pending().await,
+            "permanent" => Err(HandlerError::permanent("invalid")),
+            _ => Err(format!("attempt {}", context.attempt()).into()),
+        });
+        let running = tokio::spawn(consumer.timeout(Duration::from_millis(20)).backoff(BACKOFF, BACKOFF).run());
+        wait_until_empty(&queue).await?;
+        running.abort();
+        let letters = queue.dead_letters().await?.into_iter();
+        let mut dead: Vec<_> = letters.map(|dead| (dead.payloads.concat(), dead.attempts, dead.reason)).collect();
+        dead.sort_by(|a, b| a.0.cmp(&b.0));
+        let expected = [
+            ("fails", 2, "attempt 2"),
+            ("hangs", 2, "the handler timed out after 20ms"),
+            ("panics", 2, "the handler panicked: on purpose"),
+            ("permanent", 1, "invalid"),
+        ];
+        let rejected = |(job, attempts, error): (&str, u32, &str)| {
+            (job.to_owned(), attempts, DeadLetterReason::Rejected(error.to_owned()))
+        };
+        assert_eq!(dead, expected.map(rejected), "{layout:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn item_in_backoff_occupies_no_slot() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for layout in [QueueLayout::Native, QueueLayout::Curator] {
+        let queue = queue(&client, &service.path(&format!("{layout:?}")), layout);
+        put(&queue, &["a", "b"]).await?;
+        let ((started, mut starts), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
+        let consumer = queue.consume(1, async move |job: String, _| {
+            started.send(job)?;
+            Err("busy".into())
+        });
+        let hour = Duration::from_hours(1);
+        let running = tokio::spawn(consumer.backoff(hour, hour).run_until(stopped));
+        for job in ["a", "b"] {
+            assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some(job));
+        }
+        drop(stop);
+        soon("the consumer stops", running).await???;
+        assert_eq!((starts.recv().await, queue.len().await?), (None, 2));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn draining_finishes_running_items_and_counts_no_other_delivery() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for (finishes, grace_period) in [(true, Duration::from_hours(1)), (false, Duration::ZERO)] {
+        let queue = queue(&client, &service.path(&finishes.to_string()), QueueLayout::Curator).prefetch(4);
+        put(&queue, &["a", "b", "c", "d"]).await?;
+        let ((started, mut starts), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel::<()>());
+        let gate = Arc::new(Semaphore::new(0));
+        let handler_gate = Arc::clone(&gate);
+        let consumer = queue.consume(2, async move |job: String, _| {
+            started.send(job)?;
+            Ok(handler_gate.acquire().await.map(drop)?)
+        });
+        let running = tokio::spawn(consumer.grace_period(grace_period).run_until(stopped));
+        for _ in 0..2 {
+            soon("a handler starts", starts.recv()).await?;
+        }
+        drop(stop);
+        gate.add_permits(finishes.into());
+        soon("the consumer stops", running).await???;
+        assert_eq!(starts.recv().await, None, "only two handlers run at a time");
+        let left = if finishes { 2 } else { 4 };
+        assert_eq!(queue.len().await?, left);
+        for _ in 0..left {
+            let delivery = soon("an item is free", queue.take()).await??;
+            assert_eq!(delivery.attempt(), 1);
+            delivery.ack().await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn last_delivery_runs_alone() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2);
+    put(&queue, &["poison", "innocent"]).await?;
+    let (poison, innocent) = (queue.take().await?, queue.take().await?);
+    poison.nack().await?;
+    innocent.nack().await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(8, async move |job: String, _| {
+        started.send(job)?;
+        pending().await
+    });
+    let running = tokio::spawn(consumer.run());
+    let first = soon("a handler starts", starts.recv()).await?;
+    let other = queue.try_take().await?.ok_or("the consumer took both items")?;
+    assert_ne!(first.as_ref(), Some(other.payload()));
+    running.abort();
+    Ok(())
+}
+
+#[tokio::test]
+async fn last_delivery_is_not_used_up_while_other_handlers_run() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2);
+    put(&queue, &["suspect"]).await?;
+    let suspect = queue.take().await?;
+    let item = suspect.item().to_owned();
+    let created = client.exists(&item).await?.map(|stat| stat.czxid);
+    put(&queue, &["slow"]).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(2, async move |job: String, _| {
+        started.send(job)?;
+        pending().await
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
+    suspect.nack().await?;
+    let stat = async || Ok(client.exists(&item).await?.map(|stat| (stat.czxid, stat.version)));
+    let is_handed_back =
+        |stat: &Option<(Zxid, i32)>| stat.is_some_and(|(czxid, version)| Some(czxid) != created && version == 1);
+    eventually("the item is handed back uncounted", stat, is_handed_back).await?;
+    running.abort();
+    Ok(())
+}
+
+#[tokio::test]
+async fn session_expiry_cancels_the_handler_and_the_consumer_continues() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
+    put(&queue, &["a"]).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(1, async move |_, context| {
+        started.send(context.attempt())?;
+        if context.attempt() == 1 { pending().await } else { Ok(()) }
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("the handler starts", starts.recv()).await?, Some(1));
+    expire_and_wait(&service, &client).await?;
+    assert_eq!(soon("the item is delivered again", starts.recv()).await?, Some(2));
+    wait_until_empty(&queue).await?;
+    client.close().await?;
+    assert!(soon("the consumer ends", running).await??.is_err());
+    Ok(())
+}

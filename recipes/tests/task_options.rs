@@ -1,0 +1,525 @@
+//! Tests for the life of a master-worker task: retries, timeouts, cancellation, dead letters, draining and expiry.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crate::support::task_cluster::{TaskCluster, completed, failure, number};
+use crate::support::{
+    FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
+    lock_ignoring_poison, skip_time, soon,
+};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt};
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_recipes::master_worker::{Master, TaskKind, TaskStatus, Worker};
+use menagerie_recipes::{Error, HandlerError};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, mpsc};
+
+const SHORT: Duration = Duration::from_millis(1);
+
+/// A task that fails in the given way until the given attempt.
+#[derive(Serialize, Deserialize)]
+struct Flaky(String, u32);
+
+impl TaskKind for Flaky {
+    const NAME: &str = "flaky";
+    type Output = u32;
+}
+
+fn handle_flaky(worker: Worker) -> Worker {
+    worker.handle(async |Flaky(how, until), ctx| {
+        if ctx.attempt() < until {
+            match how.as_str() {
+                "box" => Err(Box::<dyn std::error::Error>::from("boxed"))?,
+                "anyhow" => Err(anyhow::anyhow!("cause").context("context"))?,
+                "permanent" => Err(HandlerError::permanent("hopeless"))?,
+                "hang" => std::future::pending().await,
+                _ => panic!("attempt {}", ctx.attempt()),
+            }
+        }
+        Ok(ctx.attempt())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn errors_panics_and_timeouts_are_retried_until_the_attempts_are_used() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
+    let tasks = cluster.tasks().await?;
+    let submit = |how: &str, until| tasks.submit(Flaky(how.into(), until)).backoff(SHORT, SHORT).timeout(SHORT);
+    let cases = [
+        ("box", "boxed"),
+        ("anyhow", "context: cause"),
+        ("panic", "the handler panicked: attempt 2"),
+        ("hang", "the handler timed out after 1ms"),
+    ];
+    for (how, message) in cases {
+        let done = completed(&submit(how, 3).await?).await?;
+        assert_eq!((done.output, done.attempts), (3, 3));
+        assert_eq!(failure(&submit(how, 3).max_attempts(2).await?).await?, (2, message.to_owned()));
+    }
+    assert_eq!(failure(&submit("permanent", 3).await?).await?, (1, "hopeless".to_owned()));
+    let (attempts, message) = failure(&tasks.submit_raw("flaky", "not JSON").await?).await?;
+    assert!(attempts == 1 && message.starts_with("cannot decode the input"), "{message}");
+    assert_eq!((tasks.list().await?.len(), tasks.dead_letters().await?.len()), (0, 6));
+    assert!(matches!(submit("box", 1).max_attempts(0).await, Err(Error::Invalid(_))));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (_master, worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let tasks = cluster.tasks_on(&client);
+    let (failed, other) = (tasks.submit_raw("long", "-3").await?, tasks.submit_raw("long", "-1").await?);
+    tokio::try_join!(failure(&failed), failure(&other))?;
+    let letter = tasks.dead_letters().await?.remove(0);
+    assert_eq!([&*letter.task, &letter.kind, &letter.worker, &letter.error], [failed.name(), "long", "w1", "xxx"]);
+    assert_eq!((letter.attempts, &letter.payload[..]), (1, &b"-3"[..]));
+    // The handler is fixed and deployed.
+    worker.shut_down().await?;
+    let _worker = cluster.spawn(Worker::new().handle_raw("long", async |input, _| Ok(input))).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    let done = completed(&tasks.requeue_raw(failed.name()).await?).await?;
+    assert_eq!((done.attempts, &done.output[..], proxy.is_armed()), (1, &b"-3"[..], false));
+    assert!(matches!(tasks.requeue_raw(failed.name()).await, Err(Error::DeadLetterNotFound { .. })));
+    tasks.delete_dead_letter(other.name()).await?;
+    assert!(tasks.dead_letters().await?.is_empty() && tasks.list().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letter_is_decoded_and_requeued_only_as_its_own_kind() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (_master, worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
+    let tasks = cluster.tasks().await?;
+    failure(&tasks.submit_raw("long", "-1").await?).await?;
+    failure(&tasks.submit(Flaky("permanent".into(), 7)).await?).await?;
+    let letters = tasks.dead_letters().await?;
+    assert!(matches!(letters[0].input::<Flaky>(), Err(Error::Invalid(_))));
+    assert!(matches!(tasks.requeue::<Flaky>(&letters[0].task).await, Err(Error::Invalid(_))));
+    assert_eq!(letters[1].input::<Flaky>()?.1, 7);
+    worker.shut_down().await?;
+    let _worker = cluster.spawn(Worker::new().handle(async |Flaky(_, until), _| Ok(until))).await?;
+    assert_eq!(completed(&tasks.requeue::<Flaky>(&letters[1].task).await?).await?.output, 7);
+    assert_eq!(tasks.dead_letters().await?, &letters[..1]);
+    Ok(())
+}
+
+#[test]
+fn statuses_are_displayed_in_words() {
+    let waiting = TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) };
+    let assigned = TaskStatus::Assigned { worker: "w1".into(), attempt: 2, progress: Some(0.5) };
+    assert_eq!(format!("{waiting}; {assigned}"), "waiting after attempt 1: busy; assigned to w1, attempt 2, 50 %");
+}
+
+/// Regression test: a task that crashed its process killed one worker after another, forever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let poison = tasks.submit_raw("hang", "").await?;
+    let innocent =
+        try_join_all((0..5).map(|_| tasks.submit_raw("square", "2").backoff(SHORT, SHORT).into_future())).await?;
+    // The worker dies with all six tasks twice, and then three times with the poison task alone.
+    for assigned in [6, 6, 1, 1, 1] {
+        let master = cluster.master("m").await?;
+        let mut worker = cluster.worker_with(|worker| worker.concurrency(12)).await?;
+        for _ in 0..assigned {
+            worker.started().await?;
+        }
+        assert_eq!(cluster.assignments().await?.len(), assigned);
+        assert!(cluster.assignments().await?.contains(&poison.name().to_owned()));
+        worker.crash(&cluster.service).await?;
+        // The counts are in the znodes, so they survive the master.
+        cluster.wait_for_children("assign", 0).await?;
+        master.crash(&cluster.service).await?;
+    }
+    assert_eq!(failure(&poison).await?.0, 5);
+    // The other tasks can still fail twice.
+    let _master = cluster.master("m").await?;
+    let fail_twice = Worker::new()
+        .handle_raw("square", async |input, ctx| if ctx.attempt() < 5 { Err("not yet".into()) } else { Ok(input) });
+    let _worker = cluster.spawn(fail_twice).await?;
+    for task in &innocent {
+        assert_eq!(completed(task).await?.attempts, 5);
+    }
+    assert_eq!(cluster.children("dead").await?, [poison.name()]);
+    Ok(())
+}
+
+/// A master that empties a dead worker's inbox in several multis may die in between.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    // Each task is too large to share a multi with the other.
+    let submit = || tasks.submit_raw("hang", vec![b'x'; 200_000]).max_attempts(1).into_future();
+    tokio::try_join!(submit(), submit())?;
+    let master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w").concurrency(2)).await?;
+    worker.started().await?;
+    worker.started().await?;
+    master.proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    worker.crash(&cluster.service).await?;
+    cluster.wait_for_children("assign/w", 1).await?;
+    master.crash(&cluster.service).await?;
+    let _master = cluster.master("m2").await?;
+    cluster.wait_for_children("assign", 0).await?;
+    let statuses = tasks.list().await?;
+    assert!(
+        statuses.iter().all(|(_, status)| matches!(status, TaskStatus::Waiting { attempts: 1, .. })),
+        "{statuses:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let tasks = cluster.tasks_on(&client);
+    let (running, waiting) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("square", "2").await?);
+    let context = worker.started().await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
+    for task in [&waiting, &running] {
+        assert!(task.cancel().await?);
+        assert!(matches!(task.result().await, Err(Error::TaskCancelled { .. })));
+    }
+    // The only slot is free again.
+    let done = tasks.submit_raw("echo", "").await?;
+    soon("the task finishes", done.status().try_collect::<Vec<_>>()).await??;
+    assert!(!done.cancel().await? && completed(&done).await.is_ok());
+    assert!(context.is_cancelled() && cluster.handler_calls() == 0);
+    assert!(cluster.assignments().await?.is_empty() && cluster.children("tasks").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancellation_that_races_with_the_result_leaves_one_outcome() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.concurrency(40)).await?;
+    let tasks = cluster.tasks().await?;
+    let handles = try_join_all((0..40).map(|_| tasks.submit_raw("square", "3").into_future())).await?;
+    for _ in &handles {
+        worker.started().await?;
+    }
+    let races = handles.iter().map(async |task| {
+        cluster.allow_completions(1);
+        Ok::<_, Error>((task.cancel().await?, task.result().await))
+    });
+    for (is_cancelled, result) in soon("all tasks finish", try_join_all(races)).await?? {
+        assert!(
+            matches!((is_cancelled, &result), (true, Err(Error::TaskCancelled { .. })) | (false, Ok(_))),
+            "{result:?}"
+        );
+    }
+    eventually("no assignment remains", || cluster.assignments(), Vec::is_empty).await?;
+    assert_eq!((cluster.children("tasks").await?.len(), cluster.handler_calls()), (0, 40));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tasks_start_by_priority_and_not_before_their_delay() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (tasks, delay, start) = (cluster.tasks().await?, Duration::from_millis(300), Instant::now());
+    let never = tasks.submit_raw("square", "0").priority(9).delay(Duration::MAX).await?;
+    let delayed = tasks.submit_raw("echo", "").delay(delay).await?;
+    let mut names = Vec::new();
+    for priority in [0, -1, 5, 0] {
+        names.push(tasks.submit_raw("square", "1").priority(priority).await?.name().to_owned());
+    }
+    cluster.allow_completions(4);
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    for index in [2, 0, 3, 1] {
+        assert_eq!(worker.started().await?.task(), names[index]);
+    }
+    completed(&delayed).await?;
+    // The server's timestamps are rounded to milliseconds.
+    assert!(start.elapsed() + 2 * SHORT >= delay, "{:?}", start.elapsed());
+    assert!(matches!(never.status().try_next().await?, Some(TaskStatus::Waiting { .. })));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let (one, other) = (cluster.tasks().await?, cluster.tasks().await?);
+    cluster.allow_completions(10);
+    let submits = [&one, &one, &other].map(|tasks| tasks.submit_raw("square", "4").key("order/17").into_future());
+    for task in try_join_all(submits).await? {
+        assert_eq!(completed(&task).await?.output, "16");
+    }
+    assert_eq!(completed(&other.submit_raw("square", "5").key("order/17").await?).await?.output, "16");
+    assert_eq!(cluster.handler_calls(), 1);
+    // An expired key can be used again, and its newer dead letter replaces the older one.
+    for (input, error) in [("-1", "x"), ("-2", "xx")] {
+        drop(one.submit_raw("long", input).key("again").result_ttl(SHORT).await?);
+        assert_eq!(cluster.wait_for_children("tasks", 1).await?, ["task-square@order%2F17"]);
+        let errors: Vec<_> = one.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
+        assert_eq!(errors, [error]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let kept = tasks.submit_raw("echo", "kept").result_ttl(Duration::from_hours(1)).await?;
+    tasks.submit_raw("echo", "").await?.cancel().await?;
+    let failed = tasks.submit_raw("long", "-1").await?;
+    // This submitter dies before it sees the reply.
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    tokio::select! {
+        _ = cluster.tasks_on(&client).submit_raw("echo", "").into_future() => return Err("the reply arrived".into()),
+        created = cluster.wait_for_children("tasks", 4) => created?,
+    };
+    let _master = cluster.master_with(|master| master.result_ttl(SHORT).dead_letter_ttl(SHORT)).await?;
+    let _worker = cluster.worker("w1").await?;
+    for (directory, count) in [("tasks", 1), ("dead", 0), ("receipts", 0)] {
+        cluster.wait_for_children(directory, count).await?;
+    }
+    assert!(matches!(failed.result().await, Err(Error::TaskNotFound { .. })));
+    assert_eq!(completed(&kept).await?.output, "kept");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_stream_reports_coalesced_progress() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let handle = tasks.submit_raw("square", "3").await?;
+    let mut statuses = handle.status();
+    let mut next = async || TestResult::Ok(soon("the status changes", statuses.try_next()).await??);
+    assert_eq!(next().await?, Some(TaskStatus::Waiting { attempts: 0, last_error: None }));
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let assigned = |progress| Some(TaskStatus::Assigned { worker: "w1".into(), attempt: 1, progress });
+    assert_eq!(next().await?, assigned(None));
+    let (context, start) = (worker.started().await?, Instant::now());
+    for step in 1..=100_000 {
+        context.progress(f64::from(step) / 200_000.0);
+    }
+    while next().await? != assigned(Some(0.5)) {}
+    assert!(worker.proxy.request_count(OpCode::Multi) as u128 <= 1 + start.elapsed().as_millis() / 200);
+    cluster.allow_completions(1);
+    assert_eq!(next().await?, Some(TaskStatus::Done { worker: "w1".into() }));
+    assert_eq!(next().await?, None);
+    // Another client can collect the result, and then it is gone.
+    assert_eq!(cluster.tasks().await?.attach_raw(handle.name()).await?.result().await?, "9");
+    assert!(matches!(soon("the wait fails", handle.result()).await?, Err(Error::TaskNotFound { .. })));
+    Ok(())
+}
+
+/// Regression test: a draining worker still received new tasks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn draining_worker_hands_back_unstarted_tasks_and_finishes_the_rest() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let submit = || tasks.submit_raw("square", "2").max_attempts(1);
+    let (running, prefetched) = (submit().await?, submit().await?);
+    let _master = cluster.master("m1").await?;
+    let configure = |worker: Worker| worker.name("w1").prefetch(3).grace_period(Duration::from_hours(1));
+    let mut worker = cluster.worker_with(configure).await?;
+    assert_eq!(worker.started().await?.task(), running.name());
+    worker.request_shutdown();
+    assert_eq!(cluster.wait_for_children("assign/w1", 1).await?, [running.name()]);
+    let later = submit().await?;
+    let mut other = cluster.worker_with(|worker| worker.concurrency(2)).await?;
+    other.started().await?;
+    other.started().await?;
+    cluster.allow_completions(3);
+    worker.shut_down().await?;
+    for (task, on_w1) in [(running, true), (prefetched, false), (later, false)] {
+        let done = completed(&task).await?;
+        assert_eq!((done.worker == "w1", done.attempts), (on_w1, 1));
+    }
+    assert_eq!((cluster.children("workers").await?.len(), cluster.children("assign").await?.len()), (1, 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_that_outlasts_the_grace_period_loses_no_attempt() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master("m1").await?;
+    drop(cluster.tasks().await?.submit_raw("hang", "").max_attempts(1).await?);
+    for _ in 0..2 {
+        let mut worker = cluster.worker_with(|worker| worker.grace_period(SHORT)).await?;
+        let context = worker.started().await?;
+        worker.shut_down().await?;
+        assert!(context.attempt() == 1 && context.is_cancelled());
+    }
+    Ok(())
+}
+
+/// Regression test: an outage that the worker's session survived counted as a death, so a task with one attempt became
+/// a dead letter.
+#[tokio::test]
+async fn outage_that_the_session_survives_uses_no_attempt() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let task = cluster.tasks().await?.submit_raw("square", "3").max_attempts(1).await?;
+    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let first = worker.started().await?;
+    master.shut_down().await?;
+    // Only the clients' clock advances, so the server keeps the session, as it does after a restart.
+    worker.proxy.partition().await;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    eventually("the handler is cancelled", async || Ok(first.is_cancelled()), |is_cancelled| *is_cancelled).await?;
+    worker.proxy.heal();
+    let _master = cluster.master("m2").await?;
+    let second = worker.started().await?;
+    assert!(second.attempt() == 1 && second.token() > first.token(), "{second:?}");
+    cluster.allow_completions(1);
+    assert_eq!(completed(&task).await?.attempts, 1);
+    Ok(())
+}
+
+/// Regression test: a second handler for one kind silently replaced the first.
+#[tokio::test]
+async fn two_handlers_for_one_kind_are_rejected() -> TestResult {
+    let worker = handle_flaky(Worker::new()).handle_raw("flaky", async |input, _| Ok(input));
+    let ended = worker.run_until(async {}).await;
+    assert!(matches!(&ended, Err(Error::Invalid(message)) if message.contains("flaky")), "{ended:?}");
+    Ok(())
+}
+
+/// Regression test: a missing task was reported as a lost znode, and a missing dead letter as `NONODE`.
+#[tokio::test]
+async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let task = tasks.attach_raw("task-7").await?;
+    for error in [task.result().await.err(), task.status().try_next().await.err()] {
+        let message = error.ok_or("the task exists")?.to_string();
+        assert!(message.starts_with("task-7 does not exist") && message.contains("result_ttl"), "{message}");
+    }
+    let message = tasks.requeue_raw("task-7").await.err().ok_or("the dead letter exists")?.to_string();
+    assert!(message.starts_with("task-7 has no dead letter"), "{message}");
+    Ok(())
+}
+
+/// Regression test: workers were named after their host, so a second one on the same host never registered.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_workers_with_default_names_both_register() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _workers = [cluster.worker_with(|worker| worker).await?, cluster.worker_with(|worker| worker).await?];
+    cluster.wait_for_children("workers", 2).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let block = move |input, _| lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from);
+    let _master = cluster.master("m1").await?;
+    let _worker = cluster.worker_with(|worker| worker.name("w1").handle_raw_blocking("block", block)).await?;
+    let tasks = cluster.tasks().await?;
+    let blocked = tasks.submit_raw("block", "").timeout(SHORT).max_attempts(1).await?;
+    assert_eq!(failure(&blocked).await?.1, "the handler timed out after 1ms");
+    let (record, _) = cluster.service.client().await?.get_data(&cluster.path("workers/w1")).await?;
+    assert!(record.starts_with(b"slots=0 "), "{record:?}");
+    let next = tasks.submit_raw("echo", "").await?;
+    release.send(())?;
+    completed(&next).await.map(drop)
+}
+
+/// Regression test: two handlers that computed without awaiting starved the session, so they were started again and
+/// again and never had a result.
+#[test]
+fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
+    let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let (outside, starved) = (runtime()?, runtime()?);
+    let outcome = outside.block_on(async {
+        let cluster = TaskCluster::start().await?;
+        let hosts = cluster.service.hosts().to_owned();
+        let builder = Client::builder().hosts(&hosts).session_timeout(SHORT_SESSION_TIMEOUT);
+        let client = starved.spawn(builder.clone().connect()).await??;
+        let (starts, gate, session) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)), client.session_id());
+        let (counter, is_open, (started, mut starting)) =
+            (Arc::clone(&starts), Arc::clone(&gate), mpsc::unbounded_channel());
+        let worker = Worker::new().on(&client).root(&cluster.root).concurrency(2);
+        let worker = worker.handle_raw("compute", async move |input, _| {
+            counter.fetch_add(1, Ordering::SeqCst);
+            started.send(())?;
+            while !is_open.is_closed() {
+                std::thread::sleep(10 * SHORT);
+            }
+            Ok(input)
+        });
+        let mut results = cluster.tasks().await?.submit_all_raw("compute", ["1", "2"]).await?;
+        starved.spawn(worker.run());
+        starved.spawn(Master::new().on(&client).root(&cluster.root).run());
+        let starvation = async {
+            soon("both handlers start", async { (starting.recv().await, starting.recv().await) }).await?;
+            // A session with the same timeout that falls silent now proves by expiring that the timeout has passed.
+            let proxy = FaultProxy::start(&hosts).await?;
+            let silent = builder.hosts(proxy.hosts()).connect().await?;
+            silent.create(&cluster.path("workers/silent"), "slots=0", CreateMode::Ephemeral).await?;
+            proxy.partition().await;
+            cluster.wait_for_children("workers", 1).await
+        };
+        let starvation = starvation.await;
+        gate.close();
+        starvation?;
+        for _ in 0..2 {
+            soon("a result arrives", results.next()).await?.ok_or("the stream ended")?.1?;
+        }
+        assert_eq!((starts.load(Ordering::SeqCst), client.session_id()), (2, session));
+        Ok(())
+    });
+    starved.shutdown_background();
+    outcome
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult {
+    // The second server's limit is below the client's, so it closes the connection instead of replying.
+    for limit in [0xf_ffff, 100_000] {
+        let server = Server::builder().max_request_bytes(limit).max_session_timeout(Duration::from_mins(1));
+        let server = server.start().await?;
+        let cluster = TaskCluster::on(TestService::external(server.connect_string()));
+        let tasks = cluster.tasks().await?;
+        // The third input fits, but would leave no room for an error message.
+        let inputs = [1, limit + 1, limit - 1000, limit / 2].map(|length| vec![b'x'; length]);
+        let echoes = soon("the submit returns", tasks.submit_all_raw("echo", inputs).into_future()).await??;
+        let outputs = tasks.submit_all_raw("long", [1, limit + 1, 1].map(|length| length.to_string())).await?;
+        let _master = cluster.master("m1").await?;
+        let _worker = cluster.worker_with(|worker| worker.concurrency(8)).await?;
+        for (index, result) in soon("the echoes arrive", echoes.collect::<Vec<_>>()).await? {
+            assert_eq!(matches!(result, Err(Error::TaskTooLarge { .. })), index == 1 || index == 2, "{index}");
+            assert_eq!(result.is_ok(), index == 0 || index == 3, "{:?}", result.err());
+        }
+        for (index, result) in soon("the outputs arrive", outputs.collect::<Vec<_>>()).await? {
+            let message = result.err().map(|error| error.to_string());
+            assert_eq!(message.as_ref().map(|message| message.contains("is too large")), (index == 1).then_some(true));
+        }
+        assert_eq!((tasks.list().await?.len(), tasks.dead_letters().await?.len()), (0, 1));
+    }
+    Ok(())
+}
+
+/// One batch of these tasks exceeds Menagerie's limit on the reply to a `multi_read`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let inputs = (0..18).map(|_| vec![b'x'; 1_000_000]);
+    let results = cluster.tasks().await?.submit_all_raw("count", inputs).await?;
+    let _master = cluster.master("m1").await?;
+    let count = async |input: bytes::Bytes, _| Ok(input.len().to_string().into());
+    let _worker = cluster.worker_with(|worker| worker.concurrency(18).handle_raw("count", count)).await?;
+    for (_, output) in soon("the results arrive", results.collect::<Vec<_>>()).await? {
+        assert_eq!(number(&output?), Ok(1_000_000));
+    }
+    Ok(())
+}
