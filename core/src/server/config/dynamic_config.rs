@@ -32,8 +32,8 @@ impl DynamicConfigFiles {
         write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
     }
 
-    /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. The previous `zoo.cfg`
-    /// is saved as `<zoo.cfg>.bak`.
+    /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. As in ZooKeeper,
+    /// earlier dynamic files are kept, and a `zoo.cfg` that lists the members itself is saved as `<zoo.cfg>.bak`.
     pub(crate) fn activate(&self, members: &EnsembleConfig) -> io::Result<()> {
         let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
         let text = members.to_string();
@@ -46,14 +46,12 @@ impl DynamicConfigFiles {
         if !has_client_address && !has_key(&new, CLIENT_ADDRESS_KEYS[0])? {
             new.extend_from_slice(self.previous_client_address_lines(&old, previous_file.as_deref()).as_bytes());
         }
-        write(&self.path_with_suffix(".bak"), &old)?;
-        write(&self.config_file, &new)?;
-        for superseded in previous_file.into_iter().chain([self.path_with_suffix(".dynamic.next")]) {
-            // Ignore errors: the file may not exist, and a leftover file is harmless.
-            if superseded != dynamic {
-                let _ = disk().remove(&superseded);
-            }
+        if previous_file.is_none() {
+            write(&self.path_with_suffix(".bak"), &old)?;
         }
+        write(&self.config_file, &new)?;
+        // Ignore errors: the file may not exist, and a leftover file is harmless.
+        let _ = disk().remove(&self.path_with_suffix(".dynamic.next"));
         Ok(())
     }
 
@@ -169,7 +167,10 @@ mod tests {
         let mut names: Vec<_> =
             std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
-        assert_eq!(names, ["myid", "zoo.cfg", "zoo.cfg.bak", "zoo.cfg.dynamic.100000007"]);
+        let [first, second, third] =
+            ["zoo.cfg.dynamic.100000000", "zoo.cfg.dynamic.100000005", "zoo.cfg.dynamic.100000007"];
+        assert_eq!(names, ["myid", "zoo.cfg", "zoo.cfg.bak", first, second, third]);
+        assert!(std::fs::read_to_string(directory.path().join("zoo.cfg.bak")).unwrap().starts_with(CFG));
     }
 
     /// Regression test: the client port was lost on restart if it appeared only in the `server.N` line and the new

@@ -122,3 +122,22 @@ async fn followers_accept_proposals_from_a_leader_with_a_larger_limit() -> TestR
     block_in_place(|| ensemble.wait_until_consistent())?;
     Ok(())
 }
+
+/// Regression test: the first election deleted the operator's `dynamicConfigFile`, and each reconfiguration deleted the
+/// file of the one before.
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_dynamic_configuration_files_are_kept() -> TestResult {
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.dynamic().start()?;
+    let leader = ensemble.wait_for_leader()?;
+    let (client, home) = (ensemble.connect_to(&[leader]).await?, ensemble.member(leader).home().clone());
+    let (members, _) = client.reconfigure(&ReconfigBuilder::incremental().leave(ensemble.follower()?)).await?;
+    let newest = format!("zoo.cfg.dynamic.{:x}", members.version);
+    ensemble.wait("zoo.cfg was not rewritten", |_| {
+        fs::read_to_string(home.join("zoo.cfg")).ok()?.contains(&newest).then_some(())
+    })?;
+    ensemble.member_mut(leader).terminate()?;
+    let names = fs::read_dir(&home)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    assert_eq!(names.filter(|name| name.starts_with("zoo.cfg.dynamic.")).count(), 2);
+    assert!(home.join("members.dynamic").exists());
+    Ok(())
+}
