@@ -126,6 +126,11 @@ task-chaos *args:
 soak *args:
     {{harness}} soak "$@"
 
+# Let members rejoin by snapshot under writes, and fail on any digest alarm: `just rejoin --minutes 30`
+[group('faults')]
+rejoin *args:
+    {{harness}} rejoin "$@"
+
 # Run an overload or stall scenario: `just stress sessions --kill-leader`; lists the scenarios without arguments
 [group('faults')]
 stress *args:

@@ -1,16 +1,18 @@
 //! The consensus simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::sim::command::reproduce_hint;
+use menagerie_integration::sim::command::{Simulation, reproduce_hint};
+use menagerie_integration::sim::partitions::{GRAPHS_OF_THREE, PartitionReport, PartitionSimulation};
 use menagerie_integration::sim::{self, ConsensusBug, ConsensusOptions};
 
 /// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate`.
 const SEEDS: u64 = 60;
 /// Number of seeds within which a planted bug must be found.
 const SEEDS_PER_BUG: u64 = 200;
-/// The planted bug that `planted_bugs_are_found` skips, because finding it takes too many seeds. Use
-/// `simulate --planted` to find it.
-const RARE_BUG: ConsensusBug = ConsensusBug::EpochBeforeHistory;
+/// The planted bugs that take thousands of seeds to find, each with the seed at which its search starts. If a change
+/// shifts the runs, get a new seed from `simulate --planted NAME --minutes 5`.
+const RARE_BUGS: [(ConsensusBug, u64); 2] =
+    [(ConsensusBug::EpochBeforeHistory, 4772), (ConsensusBug::PortsChangedEarly, 4434)];
 
 #[test]
 fn all_invariants_hold() -> TestResult {
@@ -31,11 +33,12 @@ fn all_invariants_hold() -> TestResult {
 
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, name) in ConsensusBug::ALL.into_iter().filter(|(bug, _)| *bug != RARE_BUG) {
+    for (bug, name) in ConsensusBug::ALL {
+        let first = RARE_BUGS.iter().find(|(rare, _)| *rare == bug).map_or(1, |(_, seed)| *seed);
         let finds = |seed: &u64| {
             sim::run(&ConsensusOptions { planted_bug: Some(bug), ..ConsensusOptions::for_seed(*seed) }).is_err()
         };
-        let found = (1..=SEEDS_PER_BUG).find(finds);
+        let found = (first..first + SEEDS_PER_BUG).find(finds);
         println!("{name}: {found:?}");
         assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
     }
@@ -54,6 +57,21 @@ fn never_active_pending_config_is_ignored() -> TestResult {
         }
     }
     Err(format!("no leader ignored a pending configuration within {SEEDS_PER_BUG} seeds").into())
+}
+
+/// Regression test: a member that won every election but could not gather a quorum left the ensemble without a leader.
+/// This runs a sample of the graphs. `simulate --partitions --seeds 5096` runs all of three members and 1,000 of five.
+#[test]
+fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
+    let mut sum = PartitionReport::default();
+    for seed in (1..=GRAPHS_OF_THREE).step_by(67).chain(GRAPHS_OF_THREE + 1..=GRAPHS_OF_THREE + 20) {
+        let report = PartitionSimulation
+            .run(seed, None)
+            .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --partitions --seed {seed}"))))?;
+        PartitionSimulation::add(&mut sum, &report);
+    }
+    assert!(sum.with_hub > 30 && sum.history_copies > 5, "{sum:?}");
+    Ok(())
 }
 
 #[test]

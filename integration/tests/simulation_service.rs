@@ -33,11 +33,24 @@ fn all_invariants_hold() -> TestResult {
 }
 
 #[test]
+fn members_repair_storage_faults() -> TestResult {
+    let (mut damages, mut without_quorum) = (0, 0);
+    for seed in (1..=SEEDS).step_by(2) {
+        let hint = || reproduce_hint(&format!(" --service --storage-faults --seed {seed}"));
+        let report = service::run(&ServiceOptions::for_seed(seed).with_storage_faults())
+            .map_err(|violation| format!("{violation}; {}", hint()))?;
+        damages += report.damages;
+        without_quorum += report.without_quorum;
+    }
+    assert!(damages > 30 && without_quorum < 4, "{damages} storage faults, {without_quorum} runs without a quorum");
+    Ok(())
+}
+
+#[test]
 fn planted_bugs_are_found() {
     for (bug, name) in ServiceBug::ALL {
-        let found = (1..=SEEDS_PER_BUG).find(|seed| {
-            service::run(&ServiceOptions { planted_bug: Some(bug), ..ServiceOptions::for_seed(*seed) }).is_err()
-        });
+        let found = (1..=SEEDS_PER_BUG)
+            .find(|seed| service::run(&ServiceOptions::for_seed(*seed).with_bug(Some(bug))).is_err());
         assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
@@ -46,18 +59,49 @@ fn planted_bugs_are_found() {
 /// invariant violation for each, on a seed that passes without the bug.
 #[test]
 fn past_pipeline_ordering_bugs_are_found() -> TestResult {
-    for (bug, seed, check) in [
-        (PipelineBug::ReadSeesLaterWrite, 1, "a read sees no later write"),
-        (PipelineBug::ReadOvertakesEvent, 1, "watch events precede newer data"),
-        (PipelineBug::UnknownOpcodeOvertakes, 1, "replies are in request order"),
+    for (bug, check) in [
+        (PipelineBug::ReadSeesLaterWrite, "a read sees no later write"),
+        (PipelineBug::ReadOvertakesEvent, "watch events precede newer data"),
+        (PipelineBug::UnknownOpcodeOvertakes, "replies are in request order"),
     ] {
+        let seed = first_seed_that_violates(check, ServiceBug::Pipeline(bug), ServiceOptions::for_seed)?;
         service::run(&ServiceOptions::for_seed(seed))?;
-        let result = service::run(&ServiceOptions {
-            planted_bug: Some(ServiceBug::Pipeline(bug)),
-            ..ServiceOptions::for_seed(seed)
-        });
-        assert!(result.as_ref().is_err_and(|violation| violation.invariant.starts_with(check)), "{bug:?}: {result:?}");
     }
+    Ok(())
+}
+
+/// Returns the first seed on which `bug` violates the invariant whose name starts with `check`.
+fn first_seed_that_violates(check: &str, bug: ServiceBug, options: impl Fn(u64) -> ServiceOptions) -> TestResult<u64> {
+    let is_found = |seed: &u64| {
+        let result = service::run(&ServiceOptions { planted_bug: Some(bug), ..options(*seed) });
+        result.is_err_and(|violation| violation.invariant.starts_with(check))
+    };
+    let seed = (1..=SEEDS_PER_BUG).find(is_found).ok_or_else(|| format!("{bug:?} was not found"))?;
+    println!("{bug:?} is found by seed {seed}");
+    Ok(seed)
+}
+
+/// Each rule for comparing trees has a planted bug, which must violate the expected invariant.
+#[test]
+fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
+    let options = |seed| ServiceOptions {
+        corrupts_tree: true,
+        uses_real_storage: false,
+        voters: 3,
+        clients: 3,
+        ..ServiceOptions::for_seed(seed)
+    };
+    let mut outvoted = 0;
+    for (bug, invariant) in [
+        (ServiceBug::FuzzyTreeServed, "digests match"),
+        (ServiceBug::FollowerAlwaysWrong, "correct trees are kept"),
+        (ServiceBug::CopyCounted, "correct trees are kept"),
+        (ServiceBug::VerdictIgnored, "corrupt trees are replaced"),
+    ] {
+        let seed = first_seed_that_violates(invariant, bug, options)?;
+        outvoted += service::run(&options(seed)).map_err(|violation| format!("seed {seed}: {violation}"))?.outvoted;
+    }
+    assert!(outvoted > 0);
     Ok(())
 }
 

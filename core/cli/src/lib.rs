@@ -11,6 +11,7 @@ macro_rules! note {
     }};
 }
 
+mod accept_loss;
 pub mod backup;
 pub mod bench;
 pub mod image;

@@ -12,7 +12,7 @@ use tracing::{error, info, warn};
 
 use crate::logging::{self, LogFormat};
 use crate::signals::SignalReceiver;
-use crate::{backup, bench, image, migrate, offline, shell, status};
+use crate::{accept_loss, backup, bench, image, migrate, offline, shell, status};
 
 /// Exit code for an unexpected failure, such as being unable to start the runtime.
 const EXIT_UNEXPECTED: u8 = 1;
@@ -56,8 +56,10 @@ enum CliCommand {
     Migrate(migrate::MigrateOptions),
     /// Save a running server's data to a file
     Backup(backup::BackupOptions),
-    /// Restore a backup into a server's empty data directory
+    /// Restore a backup into a running ensemble, or into an empty data directory
     Restore(backup::RestoreCommandOptions),
+    /// Let a server that has lost data continue with the data that is left
+    AcceptLoss(accept_loss::AcceptLossOptions),
     /// Inspect, verify and repair transaction logs, without a server
     #[command(subcommand)]
     Log(offline::LogCommand),
@@ -127,7 +129,8 @@ pub fn run() -> ExitCode {
         CliCommand::Bench(options) => block_on(bench::run(&options)),
         CliCommand::Migrate(options) => block_on(migrate::run(options)),
         CliCommand::Backup(options) => block_on(backup::run_backup(options)),
-        CliCommand::Restore(options) => backup::run_restore(&options, &image::jvm_flags()).into(),
+        CliCommand::Restore(options) => block_on(backup::run_restore(&options, &image::jvm_flags())),
+        CliCommand::AcceptLoss(options) => accept_loss::run(&options, &image::jvm_flags()).into(),
         CliCommand::Log(command) => offline::run_log(&command).into(),
         CliCommand::Snapshot(command) => offline::run_snapshot(&command).into(),
         CliCommand::Completions { shell } => write_exit_code(print_completions(shell)),

@@ -51,19 +51,15 @@ fn corrupt_data_dir_error_has_advice_for_member_and_standalone() {
     let file = write_member_config(home.path());
     std::fs::create_dir(home.path().join("version-2")).unwrap();
     std::fs::write(home.path().join("version-2/snapshot.5"), "no snapshot at all").unwrap();
-    for (arguments, advice) in [
-        // The advice includes `db.autocreate=false`: an empty member that votes immediately could elect a leader that
-        // lacks acknowledged writes.
-        (
-            vec![file.as_path()],
-            "a quorum without this one, it can copy everything from them: move version-2 of dataDir and of \
-             dataLogDir aside, set db.autocreate=false",
-        ),
-        (vec![Path::new("0"), home.path()], "`menagerie log verify`"),
-    ] {
-        let (mut server, log) = server(&arguments);
-        let lines: Vec<_> = log.collect();
-        assert_eq!(server.wait().unwrap().code(), Some(3), "{lines:?}");
+    let (mut member, mut log) = server(&[&file]);
+    let lines = read_until(&mut log, "this member may have lost data");
+    member.kill().unwrap();
+    member.wait().unwrap();
+    assert!(lines.last().unwrap().contains("snapshot.5 is damaged"), "{lines:?}");
+    let (mut standalone, log) = server(&[Path::new("0"), home.path()]);
+    let lines: Vec<_> = log.collect();
+    assert_eq!(standalone.wait().unwrap().code(), Some(3), "{lines:?}");
+    for advice in ["`menagerie log verify`", "`menagerie accept-loss zoo.cfg`"] {
         assert!(lines.last().unwrap().contains(advice), "{lines:?}");
     }
 }

@@ -36,6 +36,8 @@ impl OutputBacklog {
             | zab::ZabOutput::RevalidateSession { .. }
             | zab::ZabOutput::SessionRevalidated { .. }
             | zab::ZabOutput::Synced
+            | zab::ZabOutput::DigestRequested { .. }
+            | zab::ZabOutput::ProbeAnswered
             | zab::ZabOutput::Resigned => true,
             zab::ZabOutput::Send { link, .. }
             | zab::ZabOutput::Flush { link }

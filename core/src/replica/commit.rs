@@ -37,7 +37,8 @@ impl Replica {
         let mut changes = Vec::new();
         for PendingTxn { record, origin, deferred } in batch {
             self.work.add(work::of_txn(&record.txn));
-            let outcome = apply(&shared, &mut tree, &record, self.is_consistent, &mut changes);
+            let outcome = apply(&shared, &mut tree, &record, &mut changes);
+            self.check_digest(&record, tree.digest());
             trigger_watches(&shared, record.header.zxid, &changes, &mut self.replies);
             changes.clear();
             self.reply_to_origin(&record, &origin, outcome);
@@ -96,13 +97,11 @@ fn is_session_moved(txn: &Txn) -> bool {
     matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code())
 }
 
-/// Applies one transaction to the tree and the session table. The tree's digest is verified only if `is_consistent`,
-/// because a tree loaded from a fuzzy snapshot may be ahead of the log.
+/// Applies one transaction to the tree and the session table.
 fn apply(
     shared: &SharedReplicaState,
     tree: &mut DataTree,
     record: &TxnRecord,
-    is_consistent: bool,
     changes: &mut Vec<TreeChange>,
 ) -> TxnOutcome {
     let header = &record.header;
@@ -115,19 +114,6 @@ fn apply(
             shared.session_table().remove(&header.client_id);
         }
         _ => {}
-    }
-    if let Some(digest) = &record.digest
-        && is_consistent
-        && digest.tree_digest as u64 != tree.digest()
-    {
-        shared.counters().count_mismatch();
-        tracing::error!(
-            zxid = %header.zxid,
-            expected = digest.tree_digest,
-            actual = tree.digest(),
-            "tree digest mismatch: this server's data may have diverged, but it keeps serving; save a copy of its \
-             snapshots and logs, and report this"
-        );
     }
     // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
     let is_ephemeral_batch = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
@@ -230,6 +216,9 @@ impl Replica {
         if self.close_queued_sessions() {
             self.dispatch_outputs();
         }
+        if self.role != zab::ZabRole::Looking {
+            self.shared.set_committed(self.applied);
+        }
     }
 
     /// Returns whether the backlog has entries that can be processed now, without further input.
@@ -299,13 +288,17 @@ impl Replica {
         match output {
             zab::ZabOutput::Persist { seq, write } => {
                 let replaces = match &write {
-                    zab::DiskWrite::InstallSnapshot { .. } => true,
+                    zab::DiskWrite::InstallSnapshot { .. } => {
+                        self.shared.set_committed(Zxid::ZERO);
+                        true
+                    }
                     zab::DiskWrite::Truncate { to } => self.pending_reload.is_some() || *to < self.applied,
                     _ => false,
                 };
                 self.outputs.push_back(ReplicaOutput::Persist { seq, write });
                 if replaces {
                     self.pending_reload = Some(seq);
+                    self.reset_digest_check();
                     self.outputs.push_back(ReplicaOutput::ReplaceState { seq });
                 }
             }
@@ -313,14 +306,20 @@ impl Replica {
                 self.snapshot_pending = true;
                 self.outputs.push_back(ReplicaOutput::Zab(output));
             }
-            zab::ZabOutput::RoleChanged(role) => self.on_role_changed(role),
+            zab::ZabOutput::RoleChanged(role) => self.on_zab_role_changed(role),
             zab::ZabOutput::ForwardedRequest { link, request } => self.on_forwarded_request(link, request),
             zab::ZabOutput::SessionsTouched(touches) => self.on_sessions_touched(touches),
             zab::ZabOutput::RevalidateSession { link, session, timeout_ms } => {
                 self.revalidate_session(link, session, timeout_ms);
             }
             zab::ZabOutput::SessionRevalidated { session, valid } => self.on_revalidated(session, valid),
-            zab::ZabOutput::Synced => self.on_synced(),
+            zab::ZabOutput::Synced => match self.leading.syncs.pop_front() {
+                Some((_, replies)) => self.reply_now(replies),
+                None => self.on_synced(),
+            },
+            zab::ZabOutput::ProbeAnswered => self.on_probe_answered(),
+            zab::ZabOutput::DigestRequested { zxid } => self.on_digest_requested(zxid),
+            zab::ZabOutput::DigestVerdict { zxid, verdict } => self.on_digest_verdict(zxid, verdict),
             zab::ZabOutput::Activated(_) => {
                 // If the state is being reloaded, the config znode is updated when the reload finishes.
                 if self.pending_reload.is_none() {
@@ -368,8 +367,12 @@ fn is_barrier(output: &zab::ZabOutput) -> bool {
 }
 
 impl Replica {
-    /// Sends `reply` once all current proposals have been applied and answered.
+    /// Sends `reply` once all current proposals and syncs have been answered.
     pub(super) fn reply_after_proposals(&mut self, reply: DeferredReply) {
+        let last_proposed = self.last_proposed();
+        if let Some((_, replies)) = self.leading.syncs.back_mut().filter(|(after, _)| *after == last_proposed) {
+            return replies.push(reply);
+        }
         match self.leading.proposals.back_mut() {
             Some(last) => last.deferred.push(reply),
             None => self.reply_now([reply]),

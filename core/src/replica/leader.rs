@@ -40,6 +40,10 @@ impl Replica {
         if !self.may_propose() {
             return;
         }
+        // A learner matches SYNC packets to its syncs by order, so a sync is not deferred behind a session's close.
+        if forwarded.op == OpCode::Sync.code() {
+            return self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: Some(link) });
+        }
         if let Some(deferred) = self.leading.close_queue.deferred(forwarded.session) {
             deferred.push(DeferredRequest::Forwarded(link, forwarded));
             return;
@@ -55,7 +59,6 @@ impl Replica {
                 }
                 Err(_) => self.reject_forwarded(session, cxid, ErrorCode::MarshallingError),
             },
-            Some(OpCode::Sync) => self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link }),
             _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
                 self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
@@ -161,7 +164,9 @@ impl Replica {
             OpCode::Sync => {
                 // The path is not validated, only echoed, even if it is null.
                 let answer = decode_body::<Option<String>>(&request.body);
-                self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
+                let after = self.last_proposed();
+                self.leading.syncs.push_back((after, vec![DeferredReply::Ready { conn, xid, answer }]));
+                self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
             }
             OpCode::CloseSession => self.close_session(session, xid, origin),
             // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
@@ -179,7 +184,8 @@ impl Replica {
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`].
     pub(super) fn prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Txn {
         self.leading.pending.begin();
-        let prepared = self.try_prepare(now, request);
+        let size_before = self.limited_data_size();
+        let prepared = self.try_prepare(now, request).map(|txn| self.enforce_data_limit(now, size_before, txn));
         let txn = prepared.unwrap_or_else(|code| {
             self.leading.pending.roll_back();
             Txn::Error { err: code.code() }

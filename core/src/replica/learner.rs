@@ -70,8 +70,8 @@ pub(super) enum LearnerRequest {
     },
     /// A sync, waiting for the leader's response. Also orders the error reply to a malformed request.
     Sync(DeferredReply),
-    /// A read, waiting for the session's earlier requests to be answered.
-    Read(ReplicaRequest),
+    /// A read or an answered sync, waiting for the session's earlier requests to be answered.
+    Ready(DeferredReply),
 }
 
 /// The next time to pass session touches to Zab, in monotonic milliseconds. The timer fires twice per tick, as often as
@@ -148,7 +148,7 @@ impl Replica {
                 }
             }
         }
-        (origin, self.learning.take_ready_reads(client_id))
+        (origin, self.learning.take_ready_replies(client_id))
     }
 
     /// Completes the oldest forwarded sync.
@@ -156,16 +156,19 @@ impl Replica {
         let Some(session) = self.learning.syncs.pop_front() else { return };
         let Some(waiting) = self.learning.forwarded.get_mut(&session) else { return };
         let at = waiting.iter().position(|it| matches!(it, LearnerRequest::Sync(_)));
-        if let Some(LearnerRequest::Sync(sync)) = at.and_then(|at| waiting.remove(at)) {
-            let reads = self.learning.take_ready_reads(session);
-            self.reply_now(std::iter::once(sync).chain(reads));
+        if let Some(at) = at
+            && let Some(LearnerRequest::Sync(sync)) = waiting.remove(at)
+        {
+            waiting.insert(at, LearnerRequest::Ready(sync));
+            let replies = self.learning.take_ready_replies(session);
+            self.reply_now(replies);
         }
     }
 
     /// Queues a read behind the session's forwarded requests, or answers it now if there are none.
     pub(super) fn read_behind_forwarded(&mut self, request: ReplicaRequest) {
         match self.learning.forwarded.get_mut(&request.session) {
-            Some(waiting) => waiting.push_back(LearnerRequest::Read(request)),
+            Some(waiting) => waiting.push_back(LearnerRequest::Ready(DeferredReply::Read(request))),
             None => self.reply_now([DeferredReply::Read(request)]),
         }
     }

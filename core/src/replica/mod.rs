@@ -19,6 +19,9 @@
 
 mod backlog;
 mod commit;
+mod data_limit;
+mod digests;
+mod freshness;
 mod io;
 mod leader;
 mod learner;
@@ -44,6 +47,8 @@ use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
 use backlog::OutputBacklog;
+use digests::DigestCheck;
+use freshness::Freshness;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
 use role::{ClientSessions, LeaderState, LearnerState, ReadOnlyState};
@@ -52,7 +57,7 @@ use work::WorkCounter;
 pub use io::{FatalError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 pub use request::{ReplicaRequest, RequestRoute, route};
-pub use shared::{EventSink, ReplicaCounters, SharedReplicaState};
+pub use shared::{EventSink, ReplicaCounters, SharedReplicaState, TreeStatus};
 
 /// The id of a client connection to this member.
 pub type ConnId = u64;
@@ -78,7 +83,7 @@ pub struct ReplicaConfig {
     pub min_session_timeout_ms: i32,
     /// The maximum session timeout, in milliseconds.
     pub max_session_timeout_ms: i32,
-    /// Whether transactions carry the tree's digest.
+    /// Whether transactions carry the tree's digest, and whether the tree is checked against digests.
     pub digest_enabled: bool,
     /// Whether a `closeSession` transaction lists the ephemeral znodes that it deletes (`closeSessionTxn.enabled`).
     /// ZooKeeper versions before 3.6 cannot read that list.
@@ -87,6 +92,8 @@ pub struct ReplicaConfig {
     pub extended_types_enabled: bool,
     /// Whether a write that exceeds a hard quota is rejected (`enforceQuota`). Otherwise it is only logged.
     pub enforce_quota: bool,
+    /// The limit on the total size of all paths and data, in bytes (`dataSizeLimitInKb`). `None` means no limit.
+    pub max_data_bytes: Option<u64>,
     /// Whether dynamic reconfiguration is enabled. On a standalone server this only selects the error that a reconfig
     /// returns.
     pub reconfig_enabled: bool,
@@ -127,6 +134,7 @@ impl ReplicaConfig {
             close_session_txn_enabled: true,
             extended_types_enabled: false,
             enforce_quota: false,
+            max_data_bytes: None,
             reconfig_enabled: false,
             standalone_enabled: true,
             multi_address: false,
@@ -190,13 +198,12 @@ pub struct Replica {
     leading: LeaderState,
     learning: LearnerState,
     read_only: ReadOnlyState,
+    freshness: Freshness,
     /// The time of the most recent input.
     now: Timestamp,
     /// The zxid of the last transaction applied to the tree.
     applied: Zxid,
-    /// Whether the tree is exactly the state as of `applied`. False after loading a fuzzy snapshot, until the member
-    /// serves again.
-    is_consistent: bool,
+    digests: DigestCheck,
     /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
     work: WorkCounter,
@@ -233,8 +240,11 @@ impl Replica {
         shared: std::sync::Arc<SharedReplicaState>,
         now: Timestamp,
     ) -> Result<Self, EpochError> {
+        let digests = DigestCheck::after_recovery(&shared.tree(), &recovered.log);
+        let ensemble = zab::ZabConfig { compares_digests: config.digest_enabled, ..ensemble };
         let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
-        let mut replica = Self::with_peer(peer, ZabRole::Looking, config, shared, now);
+        let mut replica = Replica { digests, ..Self::with_peer(peer, ZabRole::Looking, config, shared, now) };
+        replica.report_recovered_digest();
         replica.update_config_znode();
         replica.update_read_only();
         replica.process_backlog();
@@ -252,6 +262,8 @@ impl Replica {
             let tree = shared.tree();
             (tree.last_zxid(), PendingTree::new(&tree))
         };
+        // A standalone server commits everything that it has logged.
+        shared.set_committed(if role == ZabRole::Looking { peer.log().committed() } else { applied });
         Replica {
             session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
@@ -260,11 +272,12 @@ impl Replica {
             leading: LeaderState::new(now, &config, pending),
             learning: LearnerState::new(now, &config),
             read_only: ReadOnlyState::default(),
+            freshness: Freshness::default(),
             config,
             shared,
             now,
             applied,
-            is_consistent: true,
+            digests: DigestCheck::default(),
             failed: false,
             work: WorkCounter::default(),
             pending_reload: None,
@@ -400,7 +413,7 @@ impl Replica {
             ZabRole::Following { .. } | ZabRole::Observing { .. } => self.learning.touch_timer.0,
             ZabRole::Looking => self.read_only_due_ms(),
         };
-        role_deadline.min(self.peer.poll_timeout())
+        role_deadline.min(self.freshness.due_ms()).min(self.peer.poll_timeout())
     }
 
     /// Returns when to check session expiry next. While there are sessions, this is at most half a tick away, so that a
@@ -423,6 +436,7 @@ impl Replica {
 
     fn tick(&mut self, now: Timestamp) {
         self.peer.handle(now.monotonic_ms, zab::ZabInput::Tick);
+        self.check_freshness();
         if self.read_only.serving {
             return self.expire_read_only_sessions();
         }

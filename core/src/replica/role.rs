@@ -21,19 +21,19 @@ use crate::state::tree::PendingTree;
 use crate::wire::jute::BytesPacker;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::quorum::ServerState;
-use crate::wire::{ErrorCode, OpCode};
+use crate::wire::{ErrorCode, OpCode, Zxid};
 use crate::zab::ZabRole;
 
 impl Replica {
     pub(super) fn on_role_changed(&mut self, role: ZabRole) {
-        self.role = role;
-        // A tree loaded from a fuzzy snapshot may reflect transactions after `applied`. These transactions were
-        // committed before the leader let this member serve, so the tree is now consistent. Digests recorded until now
-        // match no real state.
-        if role != ZabRole::Looking && !self.is_consistent {
-            self.is_consistent = true;
-            self.shared.tree_mut().clear_digest_log();
+        if role != ZabRole::Looking {
+            if self.digests.is_fuzzy && self.backlog.has_role_change() {
+                // This role has already ended, and the tree may come from a later sync.
+                return;
+            }
+            self.end_fuzzy_replay();
         }
+        self.role = role;
         match role {
             ZabRole::Looking => self.stop_serving(),
             ZabRole::Leading { .. } => self.start_leading(),
@@ -78,8 +78,6 @@ impl Replica {
     pub(super) fn on_state_replaced(&mut self) {
         self.pending_reload = None;
         self.applied = self.shared.tree().last_zxid();
-        // Snapshots are fuzzy, so the tree may already reflect some transactions after `applied`.
-        self.is_consistent = false;
         self.update_config_znode();
         self.reset_pending();
     }
@@ -122,6 +120,9 @@ impl ClientSessions {
 pub(super) struct LeaderState {
     /// This leader's proposals that are not yet applied to the tree, in zxid order.
     pub(super) proposals: VecDeque<PendingTxn>,
+    /// The syncs of local clients that Zab has not answered, oldest first. Each has the last proposal before it, and
+    /// its reply followed by the replies that were queued before the next proposal.
+    pub(super) syncs: VecDeque<(Zxid, Vec<DeferredReply>)>,
     /// Set once Zab has rejected a proposal, which means that this leadership is ending. Later requests must not be
     /// answered, because their replies would overtake the dropped write.
     pub(super) proposal_rejected: bool,
@@ -133,6 +134,8 @@ pub(super) struct LeaderState {
     pub(super) quota_warnings: QuotaWarningLimiter,
     /// Monotonic time, in milliseconds, until which warnings about rejected reconfigs are suppressed.
     pub(super) next_reconfig_warning_ms: u64,
+    /// The same for writes refused because of the data size limit.
+    pub(super) next_data_limit_warning_ms: u64,
     /// Session revalidation replies waiting to be sent to learners.
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,
     /// Sessions queued for closing.
@@ -145,11 +148,13 @@ impl LeaderState {
     pub(super) fn new(now: Timestamp, config: &ReplicaConfig, pending: PendingTree) -> Self {
         LeaderState {
             proposals: VecDeque::new(),
+            syncs: VecDeque::new(),
             proposal_rejected: false,
             encode_buffer: BytesPacker::new(PROPOSAL_BUFFER_BYTES),
             pending,
             quota_warnings: QuotaWarningLimiter::default(),
             next_reconfig_warning_ms: 0,
+            next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
             reaper: ZnodeReaper::new(now, config),
@@ -178,17 +183,18 @@ impl LearnerState {
         }
     }
 
-    /// Removes and returns the reads at the front of the session's queue. These no longer wait for a write or sync.
-    pub(super) fn take_ready_reads(&mut self, session: i64) -> Vec<DeferredReply> {
+    /// Removes and returns the replies at the front of the session's queue. These no longer wait for the leader.
+    pub(super) fn take_ready_replies(&mut self, session: i64) -> Vec<DeferredReply> {
         let Some(waiting) = self.forwarded.get_mut(&session) else { return Vec::new() };
-        let mut reads = Vec::new();
-        while let Some(LearnerRequest::Read(read)) = waiting.pop_front_if(|it| matches!(it, LearnerRequest::Read(_))) {
-            reads.push(DeferredReply::Read(read));
+        let mut replies = Vec::new();
+        while let Some(LearnerRequest::Ready(reply)) = waiting.pop_front_if(|it| matches!(it, LearnerRequest::Ready(_)))
+        {
+            replies.push(reply);
         }
         if waiting.is_empty() {
             self.forwarded.remove(&session);
         }
-        reads
+        replies
     }
 }
 
@@ -215,7 +221,9 @@ impl Replica {
         if !self.config.read_only_mode_enabled {
             return;
         }
-        if self.peer.server_state() != ServerState::Looking {
+        // A member that may have lost data has no tree that clients can read.
+        let has_data = self.peer.epochs().has_history() && !self.peer.epochs().is_unconfirmed();
+        if self.peer.server_state() != ServerState::Looking || !has_data {
             self.read_only.looking_since_ms = None;
             if std::mem::take(&mut self.read_only.serving) {
                 self.end_read_only();
@@ -225,6 +233,8 @@ impl Replica {
         self.read_only.looking_since_ms.get_or_insert(self.now.monotonic_ms);
         if !self.read_only.serving && self.read_only_due_ms() <= self.now.monotonic_ms {
             self.read_only.serving = true;
+            // Read-only clients accept data of any age.
+            self.shared.set_fresh_until(u64::MAX);
             self.outputs.push_back(ReplicaOutput::ReadOnly(true));
         }
     }
@@ -234,6 +244,9 @@ impl Replica {
     pub(super) fn read_only_due_ms(&self) -> u64 {
         if self.read_only.serving {
             return self.expiry_due_ms();
+        }
+        if self.digests.is_fuzzy {
+            return u64::MAX;
         }
         let delay_ms = self.config.tick_ms.max(READ_ONLY_DELAY_MS);
         self.read_only.looking_since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(delay_ms))

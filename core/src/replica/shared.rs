@@ -4,15 +4,15 @@
 //! released, so no client can read a change before the event for that change is queued.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
 use super::ConnId;
-use crate::state::tree::{DataTree, TreeChange};
+use crate::state::tree::{DataTree, Lineage, TreeChange};
 use crate::state::watch::WatchTable;
-use crate::wire::{Acl, WatchEventType};
+use crate::wire::{Acl, WatchEventType, Zxid};
 
 /// The destination of watch events and replies, which queues them on client connections. Its methods are called with
 /// the tree locked and must not block.
@@ -40,30 +40,69 @@ pub struct SharedReplicaState {
     sessions: Mutex<BTreeMap<i64, i32>>,
     sink: Box<dyn EventSink>,
     counters: ReplicaCounters,
+    /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
+    fresh_until_ms: AtomicU64,
+    committed: AtomicI64,
+    tree_status: Mutex<TreeStatus>,
+}
+
+/// Whether the tree is known to be the result of the applied transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TreeStatus {
+    /// Nothing indicates otherwise.
+    Exact,
+    /// The tree comes from a fuzzy snapshot, and may still be ahead of the applied transactions.
+    Fuzzy,
+    /// The tree does not match the digest in the last transaction.
+    Suspect,
+    /// The tree differs from another member's, and no quorum has confirmed it.
+    Disputed,
 }
 
 /// Counters that the replica keeps for monitoring.
 #[derive(Debug, Default)]
 pub struct ReplicaCounters {
+    data_limit_refusals: AtomicU64,
     expired_sessions: AtomicU64,
     digest_mismatches: AtomicU64,
+    outvoted: AtomicU64,
 }
 
 impl ReplicaCounters {
+    /// Returns the number of writes that this member, as leader, refused because of the data size limit.
+    pub fn data_limit_refusals(&self) -> u64 {
+        self.data_limit_refusals.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of sessions that have expired.
     pub fn expired_sessions(&self) -> u64 {
         self.expired_sessions.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of transactions after which the tree's digest differed from the digest in the transaction.
+    /// Returns how often the tree's digest differed from the digest in a transaction or from another member's.
     pub fn digest_mismatches(&self) -> u64 {
         self.digest_mismatches.load(Ordering::Relaxed)
     }
 
+    /// Returns how often a quorum agreed on a different tree, so that this member had to resynchronize.
+    pub fn outvoted(&self) -> u64 {
+        self.outvoted.load(Ordering::Relaxed)
+    }
+
     /// Resets all counters to zero.
     pub fn reset(&self) {
+        self.data_limit_refusals.store(0, Ordering::Relaxed);
         self.expired_sessions.store(0, Ordering::Relaxed);
         self.digest_mismatches.store(0, Ordering::Relaxed);
+        self.outvoted.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_outvoted(&self) {
+        self.outvoted.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_data_limit_refusal(&self) {
+        self.data_limit_refusals.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn count_expired(&self) {
@@ -90,6 +129,9 @@ impl SharedReplicaState {
             sessions: Mutex::new(sessions),
             sink,
             counters: ReplicaCounters::default(),
+            committed: AtomicI64::new(0),
+            tree_status: Mutex::new(TreeStatus::Exact),
+            fresh_until_ms: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -107,6 +149,23 @@ impl SharedReplicaState {
     /// Locks the tree for reading.
     pub fn tree(&self) -> RwLockReadGuard<'_, DataTree> {
         self.tree.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a zxid up to which the tree's transactions are known to be committed. It is the tree's last zxid while
+    /// the member serves, and zero between the installation of a snapshot and the end of that sync.
+    pub fn committed(&self) -> Zxid {
+        Zxid(self.committed.load(Ordering::Acquire))
+    }
+
+    /// Compares a leader's snapshot with the committed part of the tree. Holds the tree's read lock for a time linear
+    /// in its size.
+    pub fn lineage(&self, snapshot: &DataTree) -> Lineage {
+        let tree = self.tree();
+        tree.lineage(self.committed(), snapshot)
+    }
+
+    pub(super) fn set_committed(&self, zxid: Zxid) {
+        self.committed.store(zxid.0, Ordering::Release);
     }
 
     /// Locks the watch table. If the tree is also needed, lock the tree first.
@@ -127,6 +186,25 @@ impl SharedReplicaState {
     /// Returns the replica's monitoring counters.
     pub fn counters(&self) -> &ReplicaCounters {
         &self.counters
+    }
+
+    /// Returns whether the tree is known to be the result of the applied transactions.
+    pub fn tree_status(&self) -> TreeStatus {
+        *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_tree_status(&self, status: TreeStatus) {
+        *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    }
+
+    /// Returns whether the tree is recent enough to serve clients at the monotonic time `now_ms`. Connections check
+    /// this themselves, because the replica may be stalled.
+    pub fn is_fresh(&self, now_ms: u64) -> bool {
+        now_ms < self.fresh_until_ms.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_fresh_until(&self, until_ms: u64) {
+        self.fresh_until_ms.store(until_ms, Ordering::Release);
     }
 
     pub(super) fn session_table(&self) -> MutexGuard<'_, BTreeMap<i64, i32>> {

@@ -250,7 +250,7 @@ fn is_missing_ttl(op: &MultiOp) -> bool {
 
 /// Builds the transaction of a multi that failed at `failed_index`: `OK` for earlier operations, `code` for the failed
 /// one, and `RUNTIMEINCONSISTENCY` for later ones.
-fn failed_multi(count: usize, failed_index: usize, code: ErrorCode) -> Txn {
+pub(super) fn failed_multi(count: usize, failed_index: usize, code: ErrorCode) -> Txn {
     let err = |index: usize| match index.cmp(&failed_index) {
         std::cmp::Ordering::Less => ErrorCode::Ok,
         std::cmp::Ordering::Equal => code,

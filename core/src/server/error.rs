@@ -21,13 +21,11 @@ pub enum ServerError {
     /// The data directory cannot be used or its files cannot be read.
     #[error("{error}{hint}", error = .0, hint = hint(.0))]
     Storage(#[from] storage::Error),
-    /// The data directory is corrupt.
-    #[error("{error}{limit}. {advice}", limit = hint(error), advice = if *is_member { MEMBER_RECOVERY_ADVICE } else { STANDALONE_RECOVERY_ADVICE })]
+    /// A standalone server's files are corrupt or missing. An ensemble member gets a snapshot from the leader instead.
+    #[error("{error}{limit}. {DAMAGE_ADVICE}", limit = hint(error))]
     Damaged {
-        /// The kind and location of the corruption.
+        /// The kind and location of the damage.
         error: storage::Error,
-        /// Whether this is a member of an ensemble rather than a standalone server.
-        is_member: bool,
     },
     /// `datadir.autocreate=false`, and a directory is missing.
     #[error(
@@ -108,14 +106,9 @@ pub enum ServerError {
     DiskFailed,
 }
 
-/// Recovery advice for a corrupt member. It requires a quorum of other members, because an empty member that takes part
-/// in an election could elect a leader that lacks acknowledged writes.
-const MEMBER_RECOVERY_ADVICE: &str = "If the other members form a quorum without this one, it can copy everything \
-    from them: move version-2 of dataDir and of dataLogDir aside, set db.autocreate=false, do not create the file \
-    initialize, and start it. Without such a quorum do not start it empty";
-const STANDALONE_RECOVERY_ADVICE: &str = "Restore the directory from a backup if you have one. Otherwise \
-    `menagerie log verify` lists the intact files, and `menagerie log truncate` rolls back to the last transaction \
-    before the damage. Later writes are lost, even acknowledged ones";
+const DAMAGE_ADVICE: &str = "Starting now could lose acknowledged writes. Put back any missing file, or restore a \
+    backup; `menagerie log verify` lists the intact files. To continue with the transactions before the damage and \
+    lose the later ones, run `menagerie accept-loss zoo.cfg` and start again";
 
 fn bind_hint(error: &io::Error) -> &'static str {
     match error.kind() {

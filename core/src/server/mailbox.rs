@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use crate::replica::{ConnId, ReplicaRequest};
 use crate::server::quorum::PeerInputBatch;
 use crate::state::tree::DataTree;
+use crate::wire::Zxid;
 use crate::wire::proto::ConnectRequest;
 use crate::zab::{self, WriteSeq};
 
@@ -82,6 +83,15 @@ impl LoopEventReceiver {
     }
 }
 
+/// A request to the disk thread to close the current log file.
+#[derive(Debug)]
+pub(crate) struct Checkpoint {
+    /// Whether to start a snapshot as well.
+    pub(crate) snapshot: bool,
+    /// Receives the last zxid in the closed file.
+    pub(crate) done: Sender<Zxid>,
+}
+
 /// An input to the event loop.
 #[derive(Debug)]
 pub(crate) enum LoopEvent {
@@ -101,6 +111,8 @@ pub(crate) enum LoopEvent {
     GetSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
     /// Requests learner statistics. The reply is `None` unless this member is the leader.
     GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),
+    /// Passes a request from the scrub thread to the disk thread.
+    Checkpoint(Checkpoint),
     /// Gives up leadership, if this member is the leader, and signals completion.
     Resign(oneshot::Sender<()>),
     /// Blocks the event loop until the channel's sender is dropped.

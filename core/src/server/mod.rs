@@ -29,6 +29,7 @@ mod telemetry;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -56,6 +57,10 @@ const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", 
 /// The last line of `srvr` and `stat` while writes are paused for lack of disk space.
 #[doc(hidden)]
 pub const DISK_FULL_NOTICE: &str = "Disk: almost full, writes wait\n";
+
+/// The start of the line that `srvr` adds to its refusal if this member or other members may have lost data.
+#[doc(hidden)]
+pub const DAMAGE_NOTICE_PREFIX: &str = "Reason: ";
 
 /// The trace mask that `gtmk` returns until `stmk` changes it. Matches ZooKeeper's default.
 const DEFAULT_TRACE_MASK: i64 = 306;
@@ -115,7 +120,8 @@ impl Server {
     /// Completes when the server can no longer run, because its disk failed or one of its threads exited.
     ///
     /// Also completes after a stop, and after a restore over HTTP. After a restore, stop the server and start it
-    /// again to load the backup.
+    /// again to load the backup. The same applies if a member finds its files damaged while it runs, or after
+    /// `menagerie accept-loss`.
     pub async fn failed(&self) {
         self.failed.cancelled().await;
     }
@@ -194,7 +200,8 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// Runs a server until `shutdown` completes or the server fails. After a restore over HTTP, starts the server again.
+/// Runs a server until `shutdown` completes or the server fails. Starts the server again after a restore over HTTP,
+/// after a running member has found damaged files, and after the operator has accepted a loss.
 ///
 /// `shutdown` also interrupts startup. A recovery in progress then finishes in the background and is discarded.
 /// `on_started` is called after each start, once the data is loaded and the ports are open, even if there is no leader
@@ -223,7 +230,12 @@ pub async fn run(
             () = server.failed() => true,
         };
         let is_restored = server.context.is_restored();
-        if config.is_distributed() {
+        let is_damaged = server.context.restarts_after_damage.load(Ordering::Acquire);
+        if is_damaged {
+            // The tree may be empty or contain an uncommitted reconfiguration, so use Zab's active configuration.
+            let members = server.context.damage.borrow().members.clone().filter(|_| config.reconfig_enabled);
+            config.ensemble = members.or(config.ensemble);
+        } else if config.is_distributed() {
             // Carry over the current membership: it may differ from the loaded configuration, and a restored tree has
             // none.
             config.ensemble = Some(server.context.members());
@@ -233,7 +245,7 @@ pub async fn run(
             tracing::info!("stopped");
             return Ok(());
         }
-        if !is_restored {
+        if !is_restored && !is_damaged {
             return Err(ServerError::DiskFailed);
         }
     }

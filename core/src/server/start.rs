@@ -14,11 +14,14 @@ use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
 use super::context::client_tls::ClientTlsAcceptor;
+use super::context::damage::{self, DamageReporter};
 use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
 use super::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
 use super::disk::history::{LogHistoryReaders, LogLocation};
+use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
+use super::disk::scrubber::{Scrubber, ScrubberLinks};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::{DiskTask, DiskWorker};
@@ -82,6 +85,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     }
     server.context.audit.log_server_event("serverStart", audit::AuditOutcome::Success, |record| record);
     server.context.tasks.spawn(listener::run(Arc::clone(&server.context), ports));
+    server.context.tasks.spawn(damage::restart_when_loss_is_accepted(Arc::clone(&server.context)));
     server.admin_address = serve_http(&server.context);
     Ok(server)
 }
@@ -164,26 +168,16 @@ fn assemble(
     peers: Option<PeerDriver>,
 ) -> Result<Server, ServerError> {
     let StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver } = resources;
-    let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge } = recovered;
-    let registry = Arc::new(ConnectionRegistry::default());
+    let (reporter, damage) = DamageReporter::new(recovered.loss.clone());
+    let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
     let (audit, audit_thread) = open_audit(&config)?;
     let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
-    let shared = build_shared_state(&config, tree, sessions, sink);
-    let replica = make_replica(&config, member.zip(history), &shared, clock.now())?;
-    let snapshotter = Arc::new(Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&metrics)));
-    finish_recovery(&config, &snapshotter, needs_snapshot)?;
-    let writer = DiskWorker {
-        store,
-        _locks: locks,
-        trigger: snapshot_trigger(&config, txns_replayed, needs_snapshot, &snapshotter),
-        space: DiskSpaceMonitor::new(&config, Arc::clone(&metrics)),
-        snapshotter: Arc::clone(&snapshotter),
-        fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
-        clock,
-        metrics: Arc::clone(&metrics),
-    };
-    let ((role, roles), (disk, tasks)) = (watch::channel(replica.role()), mpsc::channel());
-    let (quorum, read_only) = (peers.as_ref().map(PeerDriver::quorum), Arc::new(AtomicBool::new(false)));
+    let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics)?;
+    let snapshotter = Arc::clone(&writer.snapshotter);
+    let restarts_after_damage = writer.restarts_after_damage.clone().unwrap_or_default();
+    let ((role, roles), (disk, tasks), read_only) = (watch::channel(replica.role()), mpsc::channel(), Arc::default());
+    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(PeerDriver::quorum);
+    let (scrubbing, stop_scrubbing) = mpsc::channel();
     let event_loop = EventLoop {
         replica,
         shared: Arc::clone(&shared),
@@ -191,6 +185,7 @@ fn assemble(
         registry: Arc::clone(&registry),
         metrics: Arc::clone(&metrics),
         snapshotter: Arc::clone(&snapshotter),
+        damage: reporter,
         peers,
         role,
         disk,
@@ -199,8 +194,8 @@ fn assemble(
         resigned: None,
         tasks: Vec::new(),
         to_close: VecDeque::new(),
+        _scrubbing: scrubbing,
     };
-    let failed = CancellationToken::new();
     let mut threads = start_threads(event_loop, event_receiver, writer, tasks, &events, &failed)?;
     threads.extend(audit_thread);
     let context = ServerContext {
@@ -227,9 +222,61 @@ fn assemble(
         log_dir: version_dir(&config.data_log_dir),
         snapshotter,
         restored: AtomicBool::new(false),
+        damage,
+        restarts_after_damage,
         config,
     };
-    Ok(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None })
+    with_scrubber(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None }, stop_scrubbing)
+}
+
+/// Creates the replica, its shared state and the disk thread's state from the recovered files.
+fn open_replica(
+    config: &ServerConfig,
+    member: Option<MemberSettings>,
+    recovered: RecoveredState,
+    sink: ConnectionEventSink,
+    clock: UptimeClock,
+    metrics: &Arc<ServerMetrics>,
+) -> Result<(Replica, Arc<SharedReplicaState>, DiskWorker), ServerError> {
+    let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge, commits, .. } =
+        recovered;
+    let restarts_after_damage = member.is_some().then(Arc::default);
+    let shared = build_shared_state(config, tree, sessions, sink);
+    let replica = make_replica(config, member.zip(history), &shared, clock.now())?;
+    let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
+    finish_recovery(config, &snapshotter, needs_snapshot)?;
+    let space = DiskSpaceMonitor::new(config, Arc::clone(metrics));
+    let writer = DiskWorker {
+        store,
+        _locks: locks,
+        trigger: snapshot_trigger(config, txns_replayed, needs_snapshot, &snapshotter),
+        reclaimer: SpaceReclaimer::new(config, &space, &shared, metrics),
+        space,
+        commits,
+        snapshotter,
+        fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
+        clock,
+        metrics: Arc::clone(metrics),
+        restarts_after_damage,
+    };
+    Ok((replica, shared, writer))
+}
+
+/// Starts the scrub thread of `server`, unless scrubbing is off. It runs until the sender of `stop` is dropped.
+fn with_scrubber(mut server: Server, stop: mpsc::Receiver<()>) -> Result<Server, ServerError> {
+    let context = &server.context;
+    let links = ScrubberLinks {
+        shared: Arc::clone(&context.shared),
+        snapshotter: Arc::clone(&context.snapshotter),
+        metrics: Arc::clone(&context.metrics),
+        roles: context.roles.clone(),
+        events: context.events.clone(),
+        stop,
+    };
+    if let Some(scrubber) = Scrubber::new(&context.config, links) {
+        server.threads.push(spawn("menagerie-scrub", move || scrubber.run())?);
+    }
+    Ok(server)
 }
 
 /// Writes the snapshot that recovery asked for, if any. Only then removes the `initialize` marker and starts purging.
@@ -284,7 +331,8 @@ fn make_replica(
 ) -> Result<Replica, ServerError> {
     let settings = replica_config(config);
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
-    let zab = ensemble_settings(member.zab, config, shared);
+    let mut zab = ensemble_settings(member.zab, config, shared);
+    zab.is_unconfirmed_copy = storage::has_copy_marker(disk().as_ref(), &version_dir(&config.data_dir))?;
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 
@@ -355,6 +403,7 @@ fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
         close_session_txn_enabled: config.close_session_txn_enabled,
         extended_types_enabled: config.extended_types_enabled,
         enforce_quota: config.enforce_quota,
+        max_data_bytes: config.data_size_limit_kb.map(|kb| kb.saturating_mul(1024)),
         reconfig_enabled: config.reconfig_enabled,
         standalone_enabled: config.standalone_enabled,
         multi_address: config.quorum.multi_address,

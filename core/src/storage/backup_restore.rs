@@ -1,22 +1,62 @@
 //! Replaces a server's snapshots and logs with a backup. The procedure is safe against a crash at any point.
 //!
 //! ```text
-//!  restore/snapshot.<zxid>   committed; the next start completes the restore
-//!  before-restore.<zxid>/    the old snapshots and logs; never deleted automatically
-//!  snapshot.<zxid>           the restored state
+//!  restore-staged/snapshot.<zxid>   received from `menagerie restore --server`; has no effect until it is committed
+//!  restore/snapshot.<zxid>          committed; the next start completes the restore
+//!  before-restore.<zxid>/           the old snapshots and logs; never deleted automatically
+//!  snapshot.<zxid>                  the restored state
 //! ```
 
 use std::path::{Path, PathBuf};
 
 use super::backup::Backup;
+use super::damage::forget_history;
 use super::disk::{Disk, sync_dir};
 use super::epoch_files::EpochFile;
 use super::error::Error;
-use super::file_names::{log_files, snapshot_files, snapshot_name};
-use super::install;
+use super::file_names::{list_file_names, log_files, snapshot_files, snapshot_name};
+use super::{commit_marker, install};
 use crate::wire::Zxid;
 
 const RESTORE_DIR: &str = "restore";
+const STAGING_DIR: &str = "restore-staged";
+
+/// Durably writes `backup` to a subdirectory of `snap_dir`, replacing any backup staged earlier. The server's state is
+/// not affected until [`commit_staged_restore`].
+///
+/// # Errors
+/// Returns [`Error::Io`] if the backup cannot be written.
+pub fn stage_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Result<(), Error> {
+    discard_staged_restore(disk, snap_dir)?;
+    let dir = snap_dir.join(STAGING_DIR);
+    disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+    backup.write(disk, &dir, false).map(drop)
+}
+
+/// Deletes the staged backup, if there is one.
+///
+/// # Errors
+/// Returns [`Error::Io`] if a file cannot be removed.
+pub fn discard_staged_restore(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
+    let dir = snap_dir.join(STAGING_DIR);
+    for path in list_file_names(disk, &dir)?.into_iter().map(|name| dir.join(name)) {
+        disk.remove(&path).map_err(Error::io("remove", &path))?;
+    }
+    Ok(())
+}
+
+/// Like [`commit_restore`], for the backup that [`stage_restore`] wrote. Takes constant time.
+///
+/// # Errors
+/// Returns [`Error::Io`] if no backup with the last zxid `zxid` is staged, or if it cannot be moved.
+pub fn commit_staged_restore(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Result<(), Error> {
+    let (dir, name) = (snap_dir.join(RESTORE_DIR), snapshot_name(zxid, None));
+    let (staged, committed) = (snap_dir.join(STAGING_DIR).join(&name), dir.join(&name));
+    disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+    disk.rename(&staged, &committed).map_err(Error::io("rename", &staged))?;
+    // A later start must not complete a restore that was reported as failed.
+    sync_dir(disk, &dir).inspect_err(|_| drop(disk.remove(&committed)))
+}
 
 /// Commits to a restore by durably writing `backup` to the `restore` subdirectory of `snap_dir`.
 ///
@@ -48,10 +88,13 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     let aside = format!("before-restore.{:x}", pending.zxid.0);
     move_aside(disk, snap_dir, &aside, snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.path))?;
     move_aside(disk, log_dir, &aside, log_files(disk, log_dir)?.into_iter().map(|(_, path)| path))?;
+    forget_history(disk, snap_dir)?;
     let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
     // `acceptedEpoch` must never decrease.
     accepted.write(disk, accepted.read(disk)?.unwrap_or(0).max(epoch))?;
     EpochFile::current(snap_dir).write(disk, epoch)?;
+    // The restored state counts as committed, so that the member refuses a leader that still has the old data.
+    commit_marker::write_durably(disk, snap_dir, pending.zxid)?;
     let name = snap_dir.join(snapshot_name(pending.zxid, None));
     disk.rename(&pending.path, &name).map_err(Error::io("rename", &pending.path))?;
     sync_dir(disk, snap_dir)?;

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::disk::sync_dir;
 use super::file_names::snapshot_files;
 use super::{Disk, Error, LogIterator, snapshot};
 use crate::wire::Zxid;
@@ -80,12 +79,4 @@ pub(super) fn check_replay(disk: &Arc<dyn Disk>, dir: &Path, base: Zxid, to: Zxi
         }
     }
     if reached == to { Ok(()) } else { Err(Error::NotLogged { zxid: to, base, dir: dir.to_owned() }) }
-}
-
-/// Deletes `files` in the given order, then fsyncs `dir`.
-pub(super) fn delete_snapshots(disk: &dyn Disk, dir: &Path, files: &[PathBuf]) -> Result<(), Error> {
-    for path in files {
-        disk.remove(path).map_err(Error::io("remove", path))?;
-    }
-    if files.is_empty() { Ok(()) } else { sync_dir(disk, dir) }
 }

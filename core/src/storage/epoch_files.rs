@@ -47,7 +47,10 @@ impl EpochFile {
 
     /// Returns whether the file exists and contains -1, which means that the member has no history.
     pub(super) fn is_marked_no_history(&self, disk: &dyn Disk) -> Result<bool, Error> {
-        Ok(self.text(disk)?.is_some_and(|text| text.trim() == NO_HISTORY))
+        match self.text(disk) {
+            Err(error) if error.is_corruption() => Ok(false),
+            text => Ok(text?.is_some_and(|text| text.trim() == NO_HISTORY)),
+        }
     }
 
     fn text(&self, disk: &dyn Disk) -> Result<Option<String>, Error> {

@@ -15,14 +15,14 @@ pub struct StoredEpochs {
     pub current: Option<u32>,
 }
 
-/// Records in `snap_dir`, which has no snapshot or log, whether the member may have lost earlier data.
+/// Records in `snap_dir` whether the member may have lost earlier data.
 ///
 /// If `lost` is true, [`read_epochs`] reports no current epoch until a new one is written. This also holds after a
 /// crash in the middle of a sync with the leader.
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] or [`Error::Io`] if `currentEpoch` cannot be read or written.
-pub fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> Result<(), Error> {
+pub(super) fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> Result<(), Error> {
     let current = EpochFile::current(snap_dir);
     match (lost, current.is_marked_no_history(disk)?) {
         (true, false) => current.mark_no_history(disk),

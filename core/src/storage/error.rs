@@ -118,13 +118,34 @@ pub enum Error {
         /// The log directory.
         dir: PathBuf,
     },
-    /// The epoch files contradict each other, or the log.
-    #[error(
-        "inconsistent epoch files in {}: {reason}. Starting with them could lose committed transactions. Restore \
-         this member's files. Or, if the other members are up and form a quorum, move its data directory aside \
-         and start it with only its myid file and db.autocreate=false; the leader then sends it a snapshot",
-        dir.display()
-    )]
+    /// The log has a gap after the snapshot that recovery loaded.
+    #[error("the log in {} is missing the transactions between {after} and {before}", dir.display())]
+    LogGap {
+        /// The log directory.
+        dir: PathBuf,
+        /// The last zxid before the gap.
+        after: Zxid,
+        /// The first zxid after the gap.
+        before: Zxid,
+    },
+    /// The log ends before a transaction that was durable.
+    #[error("the log in {} ends at {last}, but the transactions up to {expected} had been written", dir.display())]
+    LostTail {
+        /// The log directory.
+        dir: PathBuf,
+        /// The last zxid that could be recovered.
+        last: Zxid,
+        /// The last zxid that is known to have been durable.
+        expected: Zxid,
+    },
+    /// The member recorded a loss earlier, and has not synced with a leader since.
+    #[error("{reason}")]
+    HistoryLost {
+        /// The recorded description of the loss.
+        reason: String,
+    },
+    /// The epoch files contradict each other, the log, or their earlier contents.
+    #[error("inconsistent epoch files in {}: {reason}", dir.display())]
     EpochMismatch {
         /// The directory that contains the epoch files.
         dir: PathBuf,
@@ -143,6 +164,19 @@ impl Error {
     /// Returns whether the error is caused by corrupt data, as opposed to an I/O failure or a mistake by the caller.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Error::Corrupt { .. } | Error::NoReadableSnapshot { .. })
+    }
+
+    /// Returns whether files are corrupt or missing, so that acknowledged writes may be lost.
+    pub fn is_damage(&self) -> bool {
+        let is_missing = matches!(
+            self,
+            Error::NoSnapshot { .. }
+                | Error::LogGap { .. }
+                | Error::LostTail { .. }
+                | Error::HistoryLost { .. }
+                | Error::EpochMismatch { .. }
+        );
+        is_missing || self.is_corruption() || self.needs_snapshot()
     }
 
     /// Returns whether a length in a file exceeds the reader's limit. Either the file is corrupt or the limit is too

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  tmp.install.<link>.<zxid>   being received; a restart deletes it and keeps the old state
-//!  install.<zxid>              committed; a restart deletes all logs and snapshots and uses the new state
+//!  install.<zxid>              committed; a restart moves all logs and snapshots aside and uses the new state
 //!  snapshot.<zxid>             installed
 //! ```
 
@@ -12,10 +12,11 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::discarded::{DiscardDirectory, REPLACED, Retention};
 use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
 use super::snapshot::{self, SnapshotImage};
-use super::{Disk, Error, RecoverOptions};
+use super::{Disk, Error, RecoverOptions, commit_marker, damage};
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 
@@ -109,6 +110,16 @@ pub(super) fn commit(disk: &dyn Disk, snap_dir: &Path, received: &ReceivedSnapsh
 /// Completes a committed installation, resuming it if it was interrupted. Returns the zxid of the installed snapshot,
 /// or `None` if no installation was pending.
 pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
+    finish_with(disk, snap_dir, log_dir, Retention::Permanent)
+}
+
+/// Like [`finish`], for a caller that knows whether the old files may be the only copy of some writes.
+pub(super) fn finish_with(
+    disk: &dyn Disk,
+    snap_dir: &Path,
+    log_dir: &Path,
+    retention: Retention,
+) -> Result<Option<Zxid>, Error> {
     let mut committed = install_files(disk, snap_dir)?;
     let Some((zxid, path)) = committed.pop() else {
         return Ok(None);
@@ -116,18 +127,27 @@ pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result
     if !committed.is_empty() {
         return Err(Error::Misplaced { path, reason: "there is more than one pending install.<zxid> snapshot" });
     }
-    // The rename to `install.<zxid>` may not be durable yet. Fsync it before deleting anything.
+    // The rename to `install.<zxid>` may not be durable yet. Fsync it before moving anything.
     sync_dir(disk, snap_dir)?;
-    // Delete snapshots before logs, newest first. ZooKeeper ignores `install.<zxid>`, so if it is started midway, it
-    // finds either the old state or logs without a snapshot, which it rejects.
-    for file in snapshot_files(disk, snap_dir)?.iter().rev() {
-        disk.remove(&file.path).map_err(Error::io("remove", &file.path))?;
+    commit_marker::remove(disk, snap_dir)?;
+    damage::keep_damaged_files(disk, snap_dir, log_dir, zxid)?;
+    let snapshots = snapshot_files(disk, snap_dir)?;
+    let logs: Vec<PathBuf> = log_files(disk, log_dir)?.into_iter().map(|(_, path)| path).collect();
+    if let ([initial], []) = (&snapshots[..], &logs[..])
+        && initial.zxid == Zxid::ZERO
+    {
+        // A new member has nothing to keep.
+        disk.remove(&initial.path).map_err(Error::io("remove", &initial.path))?;
+    } else if !(snapshots.is_empty() && logs.is_empty()) {
+        // Move snapshots before logs, newest first. ZooKeeper ignores `install.<zxid>`, so if it is started midway, it
+        // finds either the old state or logs without a snapshot, which it rejects.
+        let aside = DiscardDirectory::new(disk, [snap_dir, log_dir], REPLACED, zxid, retention)?;
+        aside.add(snap_dir, &snapshots.into_iter().rev().map(|file| file.path).collect::<Vec<_>>())?;
+        aside.add(log_dir, &logs)?;
+        aside.warn([snap_dir, log_dir])?;
     }
+    // The removals must be durable before the new snapshot gets its final name. That includes any made before a crash.
     sync_dir(disk, snap_dir)?;
-    for (_, log) in log_files(disk, log_dir)? {
-        disk.remove(&log).map_err(Error::io("remove", &log))?;
-    }
-    // The deletions must be durable before the new snapshot gets its final name.
     sync_dir(disk, log_dir)?;
     disk.rename(&path, &snap_dir.join(snapshot_name(zxid, None))).map_err(Error::io("rename", &path))?;
     sync_dir(disk, snap_dir)?;

@@ -11,8 +11,8 @@ use crate::wire::Zxid;
 
 /// A range of transactions that is missing from the log.
 ///
-/// Every zxid of an epoch is logged, so gaps should not occur. They are reported instead of treated as errors, because
-/// an operator may have deleted files on purpose.
+/// Every zxid of an epoch is logged, so a gap after a snapshot means that transactions were lost. Recovery fails at
+/// such a gap, and the offline tools report it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogGap {
     /// The last zxid before the gap.
@@ -35,6 +35,8 @@ pub struct LogIterator {
     last: Zxid,
     ends: Vec<(PathBuf, LogEnd)>,
     gaps: Vec<LogGap>,
+    /// Zxids that the log is known to have contained.
+    expected: Vec<Zxid>,
 }
 
 impl LogIterator {
@@ -58,7 +60,14 @@ impl LogIterator {
             last: Zxid::ZERO,
             ends: Vec::new(),
             gaps: Vec::new(),
+            expected: Vec::new(),
         })
+    }
+
+    /// Also reports a gap where one of `zxids` is skipped. Without them, the loss of an epoch's last transactions or of
+    /// a whole epoch cannot be seen.
+    pub(super) fn expecting(self, zxids: Vec<Zxid>) -> Self {
+        LogIterator { expected: zxids, ..self }
     }
 
     /// Returns the next transaction, or `None` at the end of the last file.
@@ -114,22 +123,19 @@ impl LogIterator {
     }
 
     fn check_order(&mut self, entry: &LogFileEntry) -> Result<(), Error> {
-        if self.last == Zxid::ZERO {
-            // This is the first entry read, so a gap can only be detected relative to `from`.
-            if self.from > Zxid::ZERO && entry.zxid > self.from && entry.zxid.epoch() == self.from.epoch() {
-                let after = Zxid(self.from.0 - 1);
-                self.gaps.push(LogGap { after, before: entry.zxid });
-            }
-            return Ok(());
-        }
-        if entry.zxid <= self.last {
+        if self.last != Zxid::ZERO && entry.zxid <= self.last {
             let reason = format!("transaction {} is out of order: the previous file ends at {}", entry.zxid, self.last);
             return Err(Error::corrupt(&entry.path, entry.offset, reason));
         }
         // Ignore gaps before `from`. A snapshot from the leader may cover them, because ZooKeeper keeps appending to
         // the same log file after a SNAP sync.
-        let is_wanted = entry.zxid > self.from;
-        if !is_wanted || entry.zxid == self.last.next() || entry.zxid.epoch() != self.last.epoch() {
+        let after = self.last.max(Zxid(self.from.0.saturating_sub(1)));
+        if entry.zxid <= self.from || self.from.max(self.last) == Zxid::ZERO {
+            return Ok(());
+        }
+        let starts_epoch = entry.zxid.epoch() > after.epoch() && entry.zxid.counter() <= 1;
+        let is_skipped = |zxid: &Zxid| after < *zxid && *zxid < entry.zxid;
+        if entry.zxid == after.next() || (starts_epoch && !self.expected.iter().any(is_skipped)) {
             return Ok(());
         }
         // After a torn tail, the next file must continue from the last complete record. If it does not, the tail had
@@ -140,7 +146,7 @@ impl LogIterator {
             let reason = format!("{reason}, and the next log file continues at {} after {}", entry.zxid, self.last);
             return Err(Error::corrupt(path, *offset, reason));
         }
-        self.gaps.push(LogGap { after: self.last.max(Zxid(self.from.0 - 1)), before: entry.zxid });
+        self.gaps.push(LogGap { after, before: entry.zxid });
         Ok(())
     }
 }

@@ -9,7 +9,11 @@
 //!  dataDir/version-2/snapshot.<zxid>     written by snapshot::write, read by snapshot::read
 //!  dataDir/version-2/currentEpoch …      written by EpochFile, read by read_epochs
 //!  dataDir/version-2/install.<zxid>      a snapshot from the leader that DurableStore::install is installing
+//!  dataDir/version-2/watermarks          a lower bound for the other files' contents, written by DurableStore
 //! ```
+//!
+//! A server opens its directories with [`start`], which decides whether they still hold everything that it has
+//! acknowledged.
 //!
 //! An ensemble member also truncates its log, installs snapshots and updates its epochs. It does so through a
 //! [`DurableStore`], which performs the writes in call order.
@@ -18,11 +22,16 @@
 //! call, even after a crash. Unsynced transactions may or may not be found. Recovery never yields a transaction that
 //! was not appended.
 
+mod aside;
 mod backup;
 mod backup_restore;
 mod base_snapshot;
 mod checksum;
+pub mod commit_marker;
 pub(crate) mod compression;
+mod copy_marker;
+mod damage;
+mod discarded;
 pub mod disk;
 mod epoch_files;
 mod epochs;
@@ -39,18 +48,27 @@ mod record_scan;
 mod recovery;
 mod report;
 mod retention;
+mod scrub;
 pub mod snapshot;
+mod startup;
 mod store;
 mod stream_decoder;
 mod trigger;
 mod txn_log;
+mod watermarks;
 
+pub use aside::move_aside;
 pub use backup::{Backup, BackupError, RestoreOptions, remove_orphaned_ephemerals};
-pub use backup_restore::{commit_restore, finish_restore};
+pub use backup_restore::{
+    commit_restore, commit_staged_restore, discard_staged_restore, finish_restore, stage_restore,
+};
 pub use base_snapshot::{BaseSnapshot, base_snapshot, oldest_snapshot};
+pub use copy_marker::{has_copy_marker, set_copy_marker};
+pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted};
+pub use discarded::{Retention, purge_superseded, superseded_directories};
 pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock};
 pub use epoch_files::EpochFile;
-pub use epochs::{StoredEpochs, read_epochs, set_history_lost};
+pub use epochs::{StoredEpochs, read_epochs};
 pub use error::Error;
 pub use file_names::{SnapshotFile, log_files, snapshot_files};
 pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
@@ -58,12 +76,15 @@ pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
 pub use log_reader::{LogEnd, LogFileEntry, LogReader};
 pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
-pub use recovery::{RecoveredData, recover, recover_from_snapshot, state_at};
+pub use recovery::{RecoveredData, readable_prefix, recover, recover_from_snapshot, state_at};
 pub use report::{DigestReport, RecoveryReport, SnapshotReport};
-pub use retention::{has_autopurge_marker, purge, write_autopurge_marker};
+pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
+pub use scrub::{FileDamage, ScrubPacer, ScrubbedFiles};
+pub use startup::{LocalHistory, StartOptions, StartedStorage, start};
 pub use store::{DurableStore, StoreOptions};
 pub use trigger::{SnapshotAction, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
+pub use watermarks::WATERMARKS_FILE;
 
 /// Default maximum size in bytes of a string, buffer or log entry in a file.
 ///

@@ -1,7 +1,8 @@
 //! Recovers a server's tree and sessions by loading the newest readable snapshot and replaying the log after it.
 //!
 //! Recovery modifies the disk only to clean up after a crash: it deletes temporary files and empty logs, and completes
-//! an interrupted snapshot installation.
+//! an interrupted snapshot installation. It fsyncs the files that it reads. After a process crash they may exist only
+//! in the page cache, and later writes must not depend on data that a power failure could still remove.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,11 +11,12 @@ use std::sync::Arc;
 use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{list_file_names, log_files, snapshot_files};
-use super::log_iterator::LogIterator;
+use super::log_iterator::{LogGap, LogIterator};
 use super::log_reader::LogEnd;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{DigestReport, RecoveryReport, SnapshotReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
+use super::watermarks::Watermarks;
 use super::{Disk, Error, RecoverOptions, SnapshotFile, install};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::wire::Zxid;
@@ -42,18 +44,30 @@ pub struct RecoveredData {
 /// first snapshot.
 ///
 /// # Errors
-/// Returns [`Error::Corrupt`] if the log has corruption other than a torn tail. Also returns
-/// [`Error::NoReadableSnapshot`], [`Error::NoSnapshot`], [`Error::Misplaced`] or [`Error::Io`].
+/// Returns an error for which [`Error::is_damage`] is true if anything other than a torn tail is corrupt or missing,
+/// unless another snapshot makes up for it. Also returns [`Error::Misplaced`] or [`Error::Io`].
 pub fn recover(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
     options: &RecoverOptions,
 ) -> Result<RecoveredData, Error> {
-    check_file_locations(disk.as_ref(), snap_dir, log_dir)?;
-    install::finish(disk.as_ref(), snap_dir, log_dir)?;
-    remove_temporary_files(disk.as_ref(), snap_dir)?;
+    prepare(disk.as_ref(), snap_dir, log_dir)?;
     load(disk, snap_dir, log_dir, options)
+}
+
+/// Performs the steps of [`recover`] before [`load`]: checks for misplaced files, cleans up after a crash, and makes
+/// the directory entries durable.
+pub(super) fn prepare(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
+    check_file_locations(disk, snap_dir, log_dir)?;
+    install::finish(disk, snap_dir, log_dir)?;
+    remove_temporary_files(disk, snap_dir)?;
+    for dir in [snap_dir, log_dir] {
+        if !list_file_names(disk, dir)?.is_empty() {
+            disk::sync_dir(disk, dir)?;
+        }
+    }
+    Ok(())
 }
 
 /// Like [`recover`], for directories that were recovered earlier and may be in use. Does not check for misplaced files,
@@ -71,16 +85,54 @@ pub(super) fn load(
         None if has_logs && !options.trust_empty => {
             return Err(Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() });
         }
-        None => SnapshotImage {
-            tree: DataTree::with_seed(options.seed),
-            sessions: BTreeMap::new(),
-            digest: None,
-            max_node_zxid: Zxid::ZERO,
-        },
+        None => empty_image(options),
     };
-    let (replay, ends) = replay_log(disk, image, log_dir, options.max_entry_bytes, &mut report)?;
+    let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
+    let log = open_log(disk, &image, log_dir, options)?.expecting(expected.ends.clone());
+    let (replay, ends) = replay_log(image, log, &mut report)?;
+    check_no_gap(log_dir, &report.gaps)?;
+    if replay.tree.last_zxid() < expected.last() {
+        let (dir, last) = (log_dir.to_owned(), replay.tree.last_zxid());
+        return Err(Error::LostTail { dir, last, expected: expected.last() });
+    }
+    for path in report.snapshot.iter().map(|snapshot| &snapshot.path).chain(ends.iter().map(|(path, _)| path)) {
+        disk.sync_file(path).map_err(Error::io("sync", path))?;
+    }
     handle_log_ends(disk.as_ref(), &ends, &mut report)?;
     Ok(replay.finish(report))
+}
+
+/// Returns the state just before the first damage: the newest readable snapshot, and the log up to the first invalid
+/// record or gap. Transactions after a gap are not applied, because the result would be a state that never existed.
+/// Does not modify the disk.
+///
+/// # Errors
+/// Returns [`Error::Io`].
+pub fn readable_prefix(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &RecoverOptions,
+) -> Result<Backup, Error> {
+    let mut report = RecoveryReport::default();
+    let image = match load_snapshot(disk.as_ref(), snap_dir, options, &mut report) {
+        Err(error) if error.is_damage() => None,
+        image => image?,
+    };
+    // Without a snapshot, only a log that starts with the very first transaction is of use.
+    let is_first = |(zxid, _): &(Zxid, PathBuf)| zxid.epoch() <= 1 && zxid.counter() == 1;
+    let has_base = image.is_some() || options.trust_empty || log_files(disk.as_ref(), log_dir)?.iter().any(is_first);
+    let image = image.unwrap_or_else(|| empty_image(options));
+    let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
+    let mut log = open_log(disk, &image, log_dir, options)?.expecting(expected.ends);
+    let mut replay = LogReplay::new(image);
+    loop {
+        match log.next_entry().and_then(|entry| entry.map(|entry| entry.decode()).transpose()) {
+            Ok(Some(record)) if has_base && log.gaps().is_empty() => replay.apply(&record),
+            Err(error) if !error.is_damage() => return Err(error),
+            _ => return Ok(Backup { tree: replay.tree, sessions: replay.sessions }),
+        }
+    }
 }
 
 /// Loads the snapshot `file` and, if `log_dir` is given, replays the later transactions from its logs.
@@ -101,7 +153,8 @@ pub fn recover_from_snapshot(
     let Some(log_dir) = log_dir else {
         return Ok(LogReplay::without_log(image).finish(report));
     };
-    let (replay, ends) = replay_log(disk, image, log_dir, options.max_entry_bytes, &mut report)?;
+    let log = open_log(disk, &image, log_dir, options)?;
+    let (replay, ends) = replay_log(image, log, &mut report)?;
     for (path, end) in &ends {
         if let LogEnd::Torn { offset, reason } = end {
             report.torn_tails.push((path.clone(), *offset, reason));
@@ -126,29 +179,59 @@ pub fn state_at(
 ) -> Result<Backup, Error> {
     let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
-    let (mut replay, target_zxid) = (LogReplay::new(image.ok_or_else(none)?), target_zxid());
-    let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), options.max_entry_bytes)?;
+    let (image, target_zxid) = (image.ok_or_else(none)?, target_zxid());
+    let mut log = open_log(disk, &image, log_dir, options)?.expecting(Watermarks::read(disk.as_ref(), snap_dir)?.ends);
+    let mut replay = LogReplay::new(image);
     while replay.tree.last_zxid() < target_zxid
         && let Some(entry) = log.next_entry()?
     {
         replay.apply(&entry.decode()?);
     }
+    check_no_gap(log_dir, log.gaps())?;
     Ok(Backup { tree: replay.tree, sessions: replay.sessions })
 }
 
 type LogEnds = Vec<(PathBuf, LogEnd)>;
 
+fn empty_image(options: &RecoverOptions) -> SnapshotImage {
+    let tree = DataTree::with_seed(options.seed);
+    SnapshotImage { tree, sessions: BTreeMap::new(), digest: None, max_node_zxid: Zxid::ZERO }
+}
+
+/// Opens the log at the first transaction after `image`.
+fn open_log(
+    disk: &Arc<dyn Disk>,
+    image: &SnapshotImage,
+    log_dir: &Path,
+    options: &RecoverOptions,
+) -> Result<LogIterator, Error> {
+    LogIterator::from_zxid(disk, log_dir, image.tree.last_zxid().next(), options.max_entry_bytes)
+}
+
+/// Returns the zxids that the server is known to have had: the watermarks, and those of the skipped snapshots.
+fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<Watermarks, Error> {
+    let mut expected = Watermarks::read(disk, snap_dir)?;
+    for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {
+        // ZooKeeper leaves an incomplete snapshot if it crashes during a SNAP sync, before it has acknowledged it.
+        if file.zxid.counter() != 0 && snapshot::appears_complete(disk, &file)? {
+            expected.raise(file.zxid);
+        }
+    }
+    Ok(expected)
+}
+
+fn check_no_gap(dir: &Path, gaps: &[LogGap]) -> Result<(), Error> {
+    gaps.first().map_or(Ok(()), |gap| Err(Error::LogGap { dir: dir.to_owned(), after: gap.after, before: gap.before }))
+}
+
 /// Replays the transactions after the snapshot and records the statistics in `report`. Also returns how each log file
 /// ended.
 fn replay_log(
-    disk: &Arc<dyn Disk>,
     image: SnapshotImage,
-    log_dir: &Path,
-    max_entry_bytes: usize,
+    mut log: LogIterator,
     report: &mut RecoveryReport,
 ) -> Result<(LogReplay, LogEnds), Error> {
-    let mut replay = LogReplay::new(image);
-    let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), max_entry_bytes)?;
+    let (mut replay, log_dir) = (LogReplay::new(image), log.dir().to_owned());
     let read = |records: &mut Vec<TxnRecord>| {
         records.clear();
         let mut bytes = 0;
@@ -159,8 +242,12 @@ fn replay_log(
         }
         Ok(true)
     };
-    read_ahead(log_dir, read, |records| {
+    read_ahead(&log_dir, read, |records| {
         for record in records {
+            let last = replay.tree.last_zxid();
+            if record.header.zxid.epoch() != last.epoch() && last.counter() != 0 {
+                report.epoch_ends.push(last);
+            }
             replay.apply(record);
         }
         Ok(())
@@ -375,7 +462,7 @@ impl LogReplay {
         } else if let Some((_, mismatches)) = &mut self.pending_mismatch {
             *mismatches += 1;
         }
-        // After the first matching digest, all later digests must match too.
+        // Mismatches are counted only after the first matching digest.
         if is_equal && !self.is_exact {
             self.is_exact = true;
             self.tree.clear_digest_log();
@@ -384,7 +471,9 @@ impl LogReplay {
 
     fn count(&mut self, expected: u64) {
         if self.tree.digest() == expected {
-            self.digests.matched += 1;
+            // The tree is right now, so earlier mismatches came from a wrong digest in the log, or from a snapshot that
+            // was taken of a tree that was itself still fuzzy.
+            self.digests = DigestReport { matched: self.digests.matched + 1, ..DigestReport::default() };
         } else {
             self.digests.mismatched += 1;
             self.digests.first_mismatch.get_or_insert(self.tree.last_zxid());
@@ -447,6 +536,19 @@ mod tests {
         }
         let report = replay.digests();
         assert_eq!((report.matched, report.mismatched, report.first_mismatch), (1, 0, None));
+    }
+
+    /// A ZooKeeper leader logs a wrong digest for some transactions.
+    #[test]
+    fn wrong_digest_in_the_log_is_cleared_by_a_later_match() {
+        let (mut entries, _) = history();
+        entries[1].digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 });
+        let mut replay = LogReplay::new(SnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
+        let mismatched = entries.iter().map(|entry| {
+            replay.apply(entry);
+            replay.digests().mismatched
+        });
+        assert_eq!(mismatched.collect::<Vec<_>>(), [0, 1, 0]);
     }
 
     /// Without a log, the digest of a fuzzy snapshot cannot be verified. Regression test: a valid snapshot that

@@ -25,6 +25,8 @@ pub struct RecoveryReport {
     pub empty_logs_removed: Vec<PathBuf>,
     /// Ranges of transactions that are missing from the log.
     pub gaps: Vec<LogGap>,
+    /// The last zxid before each change of epoch in the replayed log, in ascending order.
+    pub epoch_ends: Vec<Zxid>,
     /// Results of comparing the tree with the stored digests.
     pub digests: DigestReport,
     /// Zxid of the last recovered transaction.
@@ -55,9 +57,9 @@ pub struct SnapshotReport {
 pub struct DigestReport {
     /// Number of stored digests that matched the tree.
     pub matched: u64,
-    /// Number of stored digests that did not match the tree.
+    /// Number of stored digests that did not match the tree, since the last one that did.
     pub mismatched: u64,
-    /// Zxid of the first digest that did not match.
+    /// Zxid of the first of these digests.
     pub first_mismatch: Option<Zxid>,
 }
 

@@ -4,17 +4,21 @@ use std::path::{Path, PathBuf};
 
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::appears_complete;
-use super::{Disk, Error, disk};
+use super::{Disk, Error, damage, disk, purge_superseded};
+use crate::wire::Zxid;
 
 /// Keeps the newest `retain` complete snapshots (at least one) and the logs needed to recover from them, and deletes
 /// all older files.
 ///
 /// Returns the deleted snapshots followed by the deleted logs, each oldest first. Deletes nothing if there is no
-/// complete snapshot.
+/// complete snapshot, or if the files are marked as damaged, because an old file may then be the only intact one.
 ///
 /// # Errors
 /// Returns [`Error::Io`]. Some files may already have been deleted.
 pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) -> Result<Vec<PathBuf>, Error> {
+    if damage::is_damaged(disk, snap_dir)? {
+        return Ok(Vec::new());
+    }
     let snapshots = snapshot_files(disk, snap_dir)?;
     let mut complete = Vec::new();
     for file in snapshots.iter().rev() {
@@ -28,6 +32,10 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
     let logs = log_files(disk, log_dir)?;
     // Keep the newest log that starts at or before the oldest retained snapshot. It may contain later transactions.
     let first_log = logs.iter().rposition(|(zxid, _)| *zxid <= oldest).unwrap_or(0);
+    if snapshots.first().is_some_and(|file| file.zxid < oldest) {
+        // The files that a sync replaced are older than any snapshot that is deleted here.
+        purge_superseded(disk, snap_dir, log_dir)?;
+    }
     let old_snapshots = snapshots.into_iter().filter(|file| file.zxid < oldest).map(|file| file.path);
     let old_logs = logs.into_iter().take(first_log).map(|(_, path)| path);
     let mut removed = Vec::new();
@@ -36,6 +44,22 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
         removed.push(path);
     }
     Ok(removed)
+}
+
+/// Deletes the logs up to `end` if every snapshot includes them. The caller must have rolled the log at `end`.
+///
+/// [`purge`] keeps the last of these logs, because a file's name does not say where it ends.
+///
+/// # Errors
+/// Returns [`Error::Io`]. Some files may already have been deleted.
+pub fn purge_closed_logs(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, end: Zxid) -> Result<(), Error> {
+    let Some(oldest) = snapshot_files(disk, snap_dir)?.into_iter().next() else { return Ok(()) };
+    if oldest.zxid >= end && appears_complete(disk, &oldest)? {
+        for (_, path) in log_files(disk, log_dir)?.into_iter().filter(|(first, _)| *first <= end) {
+            disk.remove(&path).map_err(Error::io("remove", &path))?;
+        }
+    }
+    Ok(())
 }
 
 const AUTOPURGE_FILE: &str = "autopurge";
@@ -98,6 +122,20 @@ mod tests {
         assert_eq!(purged(&all, 3), ["snapshot.5", "log.1", "log.6"]);
         assert_eq!(purged(&all, 3), [""; 0]);
         assert_eq!(purged(&all, 1), ["snapshot.10", "snapshot.20", "snapshot.30", "log.f", "log.12"]);
+    }
+
+    #[test]
+    fn closed_logs_are_purged_only_if_every_snapshot_includes_them() {
+        for (snapshots, expected) in [
+            (&[("f", COMPLETE), ("20", COMPLETE)][..], &["log.1", "log.11"][..]),
+            (&[("10", &b"half"[..])], &["log.1", "log.11"]),
+            (&[], &["log.1", "log.11"]),
+            (&[("10", COMPLETE)], &["log.11"]),
+        ] {
+            let disk = disk(snapshots, &["1", "11"]);
+            purge_closed_logs(&disk, Path::new("/snap"), Path::new("/log"), Zxid(0x10)).unwrap();
+            assert_eq!(disk.list(Path::new("/log")).unwrap(), expected);
+        }
     }
 
     #[test]

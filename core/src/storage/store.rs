@@ -8,9 +8,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::base_snapshot::{base_snapshot, check_replay, delete_snapshots};
+use super::base_snapshot::{base_snapshot, check_replay};
+use super::discarded::{DiscardDirectory, Retention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
-use super::{Disk, EpochFile, Error, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, recovery};
+use super::watermarks::WatermarkWriter;
+use super::{Disk, EpochFile, Error, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, damage, recovery};
 use crate::wire::Zxid;
 
 /// Options for a [`DurableStore`].
@@ -35,6 +37,12 @@ pub struct DurableStore {
     log_dir: PathBuf,
     options: StoreOptions,
     log: TxnLog,
+    /// `None` unless the store was opened by [`start`](super::start).
+    watermarks: Option<WatermarkWriter>,
+    /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
+    /// epoch files before the first write, which could remove that evidence.
+    unrecorded_loss: Option<u32>,
+    retention: Retention,
     stopped: bool,
 }
 
@@ -45,7 +53,28 @@ impl DurableStore {
     /// been completed.
     pub fn open(disk: Arc<dyn Disk>, snap_dir: PathBuf, log_dir: PathBuf, options: StoreOptions) -> DurableStore {
         let log = TxnLog::open(Arc::clone(&disk), log_dir.clone(), options.log.clone());
-        DurableStore { disk, snap_dir, log_dir, options, log, stopped: false }
+        DurableStore {
+            disk,
+            snap_dir,
+            log_dir,
+            options,
+            log,
+            watermarks: None,
+            unrecorded_loss: None,
+            retention: Retention::Permanent,
+            stopped: false,
+        }
+    }
+
+    /// Makes the store maintain the watermarks. `unrecorded_loss` is the accepted epoch if the history is lost.
+    pub(super) fn with_watermarks(self, watermarks: WatermarkWriter, unrecorded_loss: Option<u32>) -> Self {
+        DurableStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
+    }
+
+    /// Sets how long later truncations and installations keep the data that they remove. The default is
+    /// [`Retention::Permanent`].
+    pub fn set_retention(&mut self, retention: Retention) {
+        self.retention = retention;
     }
 
     /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`DurableStore::sync`].
@@ -53,7 +82,11 @@ impl DurableStore {
     /// # Errors
     /// Same as [`TxnLog::append`].
     pub fn append(&mut self, zxid: Zxid, entry: &[u8]) -> Result<(), Error> {
-        self.run_or_stop(|store| store.log.append(zxid, entry))
+        self.run_or_stop(|store| store.log.append(zxid, entry))?;
+        if let Some(watermarks) = &mut self.watermarks {
+            watermarks.note(zxid);
+        }
+        Ok(())
     }
 
     /// Makes all appended transactions durable.
@@ -61,7 +94,7 @@ impl DurableStore {
     /// # Errors
     /// Returns [`Error::Io`] if the write or the fsync fails.
     pub fn sync(&mut self) -> Result<(), Error> {
-        self.run_or_stop(|store| store.log.sync().map(|_| ()))
+        self.run_or_stop(Self::sync_log)
     }
 
     /// Syncs and closes the current log file. The next transaction starts a new file.
@@ -69,7 +102,12 @@ impl DurableStore {
     /// # Errors
     /// Returns [`Error::Io`] if the write or the fsync fails.
     pub fn roll(&mut self) -> Result<(), Error> {
-        self.run_or_stop(|store| store.log.roll())
+        self.run_or_stop(|store| {
+            store.sync_log()?;
+            store.log.roll()?;
+            // A snapshot follows, after which recovery no longer reads this log to refresh its watermarks.
+            store.update_watermarks(WatermarkWriter::sync)
+        })
     }
 
     /// Returns the size of the current log file in bytes, including buffered data.
@@ -82,7 +120,8 @@ impl DurableStore {
     /// # Errors
     /// Returns [`Error::Io`] if the write fails.
     pub fn set_accepted_epoch(&mut self, epoch: u32) -> Result<(), Error> {
-        self.write_epoch(&EpochFile::accepted(&self.snap_dir), epoch)
+        self.write_epoch(&EpochFile::accepted(&self.snap_dir), epoch)?;
+        self.run_or_stop(|store| store.update_watermarks(|marks| marks.write_epochs(Some(epoch), None)))
     }
 
     /// Durably writes `currentEpoch`, the epoch of the leader whose history this member has adopted.
@@ -90,19 +129,27 @@ impl DurableStore {
     /// # Errors
     /// Returns [`Error::Io`] if the write fails.
     pub fn set_current_epoch(&mut self, epoch: u32) -> Result<(), Error> {
-        self.write_epoch(&EpochFile::current(&self.snap_dir), epoch)
+        self.write_epoch(&EpochFile::current(&self.snap_dir), epoch)?;
+        self.run_or_stop(|store| {
+            store.update_watermarks(|marks| marks.write_epochs(None, Some(epoch)))?;
+            damage::clear(store.disk.as_ref(), &store.snap_dir)
+        })
     }
 
     /// Durably marks the member's history as lost. After a restart, the member does not count towards any quorum until
-    /// it has synced with a leader. Does not sync the log or delete any data.
+    /// it has synced with a leader. Does not sync the log or delete any data, and also works on a stopped store.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the write fails.
-    pub fn mark_history_lost(&mut self) -> Result<(), Error> {
-        self.run_or_stop(|store| EpochFile::current(&store.snap_dir).mark_no_history(store.disk.as_ref()))
+    pub fn mark_history_lost(&mut self, reason: &str) -> Result<(), Error> {
+        let (disk, dir) = (self.disk.as_ref(), &self.snap_dir);
+        let marked =
+            EpochFile::current(dir).mark_no_history(disk).and_then(|()| damage::record(disk, dir, Zxid::ZERO, reason));
+        self.stopped |= marked.is_err();
+        marked
     }
 
-    /// Removes all transactions after `to` from the log and deletes the snapshots that contain any, so that recovery
+    /// Moves all transactions after `to`, and the snapshots that contain any, into a subdirectory, so that recovery
     /// yields exactly the state at `to`. A crash during the call leaves the state at `to` or at a later zxid.
     ///
     /// # Errors
@@ -116,29 +163,37 @@ impl DurableStore {
             planned => self.run_or_stop(|_| planned)?,
         };
         self.run_or_stop(|store| {
-            // Delete the snapshots first. The log alone still yields the same state, so a crash in between is harmless.
-            delete_snapshots(store.disk.as_ref(), &store.snap_dir, &later)?;
-            store.log.truncate(to)
+            store.update_watermarks(|marks| marks.lower(to))?;
+            let dirs = [store.snap_dir.as_path(), store.log_dir.as_path()];
+            let aside = DiscardDirectory::new(store.disk.as_ref(), dirs, TRUNCATED, to, store.retention)?;
+            // Move the snapshots first. The log alone still yields the same state, so a crash in between is harmless.
+            aside.add(&store.snap_dir, &later)?;
+            aside.add_log_tail(&store.disk, &store.log_dir, to, store.options.log.max_entry_bytes)?;
+            aside.warn(dirs)?;
+            store.log.truncate(to)?;
+            store.raise_watermarks(to)
         })
     }
 
-    /// Replaces all logs and snapshots with a snapshot received from the leader. After a crash during the call,
-    /// [`recover`](super::recover) yields either the old or the new state.
+    /// Moves all logs and snapshots into a subdirectory, and installs a snapshot received from the leader. After a
+    /// crash during the call, [`recover`](super::recover) yields either the old or the new state.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if a file operation fails.
     pub fn install(&mut self, received: &ReceivedSnapshot) -> Result<(), Error> {
         self.run_or_stop(|store| {
-            store.log.sync()?;
+            store.sync_log()?;
+            store.record_loss()?;
+            store.update_watermarks(|marks| marks.lower(received.zxid()))?;
             install::commit(store.disk.as_ref(), &store.snap_dir, received)?;
-            install::finish(store.disk.as_ref(), &store.snap_dir, &store.log_dir)?;
+            install::finish_with(store.disk.as_ref(), &store.snap_dir, &store.log_dir, store.retention)?;
             store.log = TxnLog::open_after(
                 Arc::clone(&store.disk),
                 store.log_dir.clone(),
                 store.options.log.clone(),
                 received.zxid(),
             );
-            Ok(())
+            store.raise_watermarks(received.zxid())
         })
     }
 
@@ -149,12 +204,12 @@ impl DurableStore {
     /// Same as [`recover`](super::recover).
     pub fn reload(&mut self) -> Result<RecoveredData, Error> {
         self.run_or_stop(|store| {
-            store.log.sync()?;
+            store.sync_log()?;
             recovery::load(&store.disk, &store.snap_dir, &store.log_dir, &store.options.recover)
         })
     }
 
-    /// Returns the snapshots that a truncation to `to` must delete, newest first. Fails if the remaining files cannot
+    /// Returns the snapshots that a truncation to `to` must remove, newest first. Fails if the remaining files cannot
     /// produce the state at `to`.
     fn snapshots_after(&self, to: Zxid) -> Result<Vec<PathBuf>, Error> {
         let limit = self.options.recover.max_entry_bytes;
@@ -165,9 +220,37 @@ impl DurableStore {
 
     fn write_epoch(&mut self, file: &EpochFile, epoch: u32) -> Result<(), Error> {
         self.run_or_stop(|store| {
-            store.log.sync()?;
+            store.sync_log()?;
+            store.record_loss()?;
             file.write(store.disk.as_ref(), epoch)
         })
+    }
+
+    /// Syncs the log and then raises the watermarks, so that they cover every transaction that may be acknowledged.
+    fn sync_log(&mut self) -> Result<(), Error> {
+        self.log.sync()?;
+        self.update_watermarks(WatermarkWriter::write)
+    }
+
+    fn record_loss(&mut self) -> Result<(), Error> {
+        let Some(accepted) = self.unrecorded_loss.take() else { return Ok(()) };
+        EpochFile::current(&self.snap_dir).mark_no_history(self.disk.as_ref())?;
+        EpochFile::accepted(&self.snap_dir).write(self.disk.as_ref(), accepted)?;
+        self.update_watermarks(|marks| marks.write_epochs(Some(accepted), None))
+    }
+
+    fn raise_watermarks(&mut self, zxid: Zxid) -> Result<(), Error> {
+        self.update_watermarks(|marks| {
+            marks.note(zxid);
+            marks.write()
+        })
+    }
+
+    fn update_watermarks(
+        &mut self,
+        update: impl FnOnce(&mut WatermarkWriter) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.watermarks.as_mut().map_or(Ok(()), update)
     }
 
     /// Runs `work` unless the store is stopped. Stops the store if `work` fails or panics.

@@ -69,6 +69,11 @@ impl ProposalTracker {
         *acked = zxid.max(*acked);
     }
 
+    /// Withdraws the acknowledgements of `member` if its log now ends before them, at `last`. Returns whether it did.
+    pub(super) fn withdraw_acks_after(&mut self, member: ServerId, last: Zxid) -> bool {
+        self.acked.get(&member).is_some_and(|acked| *acked > last) && self.acked.remove(&member).is_some()
+    }
+
     /// Makes all outstanding proposals require `quorums`. Called when a new configuration becomes active.
     pub(super) fn set_quorums(&mut self, quorums: &Arc<RequiredQuorums>) {
         for proposal in &mut self.outstanding {

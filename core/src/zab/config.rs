@@ -7,6 +7,7 @@ use crate::wire::ensemble::EnsembleConfig;
 
 /// One member's Zab settings. Most correspond to `zoo.cfg` keys.
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct ZabConfig {
     /// This member's server id (`myid`).
     pub server_id: ServerId,
@@ -53,6 +54,10 @@ pub struct ZabConfig {
     pub max_snapshot_syncs: usize,
     /// The limit on concurrent DIFF and TRUNC syncs (`leader.maxConcurrentDiffSyncs`). Voters are exempt.
     pub max_diff_syncs: usize,
+    /// Whether the members compare their trees. If so, the caller must answer [`super::ZabOutput::DigestRequested`].
+    pub compares_digests: bool,
+    /// The last value of [`super::ZabOutput::UnconfirmedCopy`] before this start.
+    pub is_unconfirmed_copy: bool,
 }
 
 impl ZabConfig {
@@ -76,6 +81,8 @@ impl ZabConfig {
             force_snapshot_sync: false,
             max_snapshot_syncs: 10,
             max_diff_syncs: 100,
+            compares_digests: false,
+            is_unconfirmed_copy: false,
         }
     }
 

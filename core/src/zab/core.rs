@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::digests::TreeEvidence;
 use super::epoch::{Epochs, NO_HISTORY};
 use super::members::MembershipState;
 use super::pending_writes::PendingDiskWrites;
@@ -12,7 +13,7 @@ use super::recent_log::{LogEntry, RecentLog};
 use super::{DiskWrite, LinkId, WriteSeq, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{SessionTouch, ZabPacket};
+use crate::wire::quorum::{DigestVerdict, SessionTouch, ZabPacket};
 
 /// The maximum number of session touches buffered between two PINGs.
 const MAX_TOUCHES: usize = 100_000;
@@ -27,6 +28,7 @@ pub(super) struct PeerCore {
     pub(super) oldest_snapshot: Zxid,
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
+    pub(super) tree: TreeEvidence,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
@@ -35,6 +37,7 @@ pub(super) struct PeerCore {
 impl PeerCore {
     pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: RecentLog) -> Self {
         PeerCore {
+            tree: TreeEvidence { is_copy: config.is_unconfirmed_copy, ..TreeEvidence::default() },
             config,
             members,
             epochs,
@@ -83,6 +86,12 @@ impl PeerCore {
         self.persist(DiskWrite::CurrentEpoch(epoch))
     }
 
+    /// Records that the log may be incomplete. Only a snapshot from a leader restores the history.
+    pub(super) fn lose_history(&mut self, reason: String) {
+        self.epochs = self.epochs.with_history_lost();
+        self.persist(DiskWrite::HistoryLost { reason });
+    }
+
     pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> WriteSeq {
         self.log.push(LogEntry { zxid, payload: payload.clone() });
         if let Some(members) = self.members_in(zxid, &payload) {
@@ -102,6 +111,10 @@ impl PeerCore {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);
+        self.tree = TreeEvidence { is_copy: true, ..TreeEvidence::default() };
+        if self.config.compares_digests {
+            self.emit(ZabOutput::UnconfirmedCopy(true));
+        }
         self.persist(DiskWrite::InstallSnapshot { link, zxid });
     }
 
@@ -116,6 +129,27 @@ impl PeerCore {
     /// even if it has logged transactions since.
     pub(super) fn advertised_last_zxid(&self) -> Zxid {
         if self.epochs.has_history() { self.log.last() } else { NO_HISTORY }
+    }
+
+    /// Records a verdict on this member's tree, and passes it to the caller.
+    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: DigestVerdict) {
+        let was_copy = self.tree.is_copy;
+        self.tree.record(verdict);
+        if was_copy && !self.tree.is_copy {
+            self.emit(ZabOutput::UnconfirmedCopy(false));
+        }
+        self.emit(ZabOutput::DigestVerdict { zxid, verdict });
+    }
+
+    /// Returns whether a voter's tree differs from this member's, and no quorum has decided between them.
+    pub(super) fn is_tree_disputed(&self) -> bool {
+        self.tree.disputes.iter().any(|id| self.members.quorums().is_voter(*id))
+    }
+
+    /// Returns whether to send a snapshot even to a learner that could be synced from the log. A leader whose tree may
+    /// be wrong does not, so that the learner's tree remains independent evidence.
+    pub(super) fn forces_snapshots(&self) -> bool {
+        self.config.force_snapshot_sync && !self.tree.is_suspect && !self.is_tree_disputed()
     }
 
     /// Returns whether the bytes queued for the local disk have reached `backlog_bytes`.

@@ -15,9 +15,24 @@ pub(super) enum RoleExitReason {
     /// The leader sent nothing within `initLimit` or `syncLimit`.
     #[error("the leader sent nothing within initLimit or syncLimit")]
     LeaderTimeout,
-    /// A step of establishing the leader did not reach a quorum within `initLimit`.
-    #[error("no quorum of followers joined within initLimit")]
+    /// No quorum connected in time, or a step of establishing the leader did not reach a quorum within `initLimit`.
+    #[error("no quorum of followers joined in time")]
     NoQuorumInTime,
+    /// The elected server started a new election before it proposed an epoch.
+    #[error("the elected server started a new election")]
+    LeaderGaveUp,
+    /// This member has copied a more recent history from a learner.
+    #[error("copied a more recent history from a learner")]
+    HistoryCopied,
+    /// The server that was copying this member's history closed the connection.
+    #[error("the transfer of this member's history has ended")]
+    HistoryTransferEnded,
+    /// The lag behind the leader kept growing.
+    #[error("this member keeps falling behind; check the network and the disk")]
+    FallenBehind,
+    /// Commits wait for the leader's disk, although a quorum of followers has logged the proposals.
+    #[error("the local disk is slower than the followers' disks; handing over leadership")]
+    DiskTooSlow,
     /// Before the leader was established, too many voters started a new election for a quorum to remain.
     #[error("too many voters started a new election")]
     VotersDefected,
@@ -27,6 +42,9 @@ pub(super) enum RoleExitReason {
     /// The local disk completed no write for `syncLimit`, so the member can neither lead nor follow.
     #[error("the local disk completed no write within syncLimit")]
     DiskStalled,
+    /// This member's state cannot be trusted, so it must sync with a leader again.
+    #[error("this member may have lost data")]
+    Damaged,
     /// A reconfiguration changed the leader or this member's role.
     #[error("a reconfiguration changed the leader or this member's role")]
     MembersChanged,
@@ -89,14 +107,32 @@ pub(super) enum RoleExitReason {
         /// The zxid of the oldest local snapshot.
         oldest: Zxid,
     },
-    /// The leader's history lacks a committed transaction. This is a safety violation, so the learner refuses to sync.
-    #[error("refusing the leader's request to roll back to {to}: {committed} is already committed")]
+    /// The leader's history lacks a committed transaction, so the learner refuses to sync.
+    #[error("the leader would roll this member back to {to}, but {committed} is committed")]
     WouldLoseCommitted {
         /// The last transaction that is known to be committed.
         committed: Zxid,
         /// The requested end of the log.
         to: Zxid,
     },
+    /// The sync would start before a committed transaction. The leader may have it but not have applied it yet, so a
+    /// later attempt may succeed.
+    #[error("the leader's state at {at} is behind the committed transaction {committed}")]
+    LeaderBehind {
+        /// The last transaction that is known to be committed.
+        committed: Zxid,
+        /// The zxid in the leader's TRUNC or SNAP.
+        at: Zxid,
+    },
+    /// The leader has a different transaction with the same zxid.
+    #[error("the leader's transaction {0} differs from this member's")]
+    DifferentTransaction(
+        /// The zxid of both transactions.
+        Zxid,
+    ),
+    /// The leader's snapshot does not descend from this member's committed state.
+    #[error("the leader's snapshot contradicts this member's committed znodes")]
+    ConflictingSnapshot,
 }
 
 /// The reason why a proposal was rejected.

@@ -1,6 +1,7 @@
 //! The events that drive the Zab state machine. Independent of the transport.
 
 use super::{LinkId, LogEntry, ServerId, WriteSeq};
+use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
 
@@ -19,6 +20,13 @@ pub enum ZabInput {
     /// Starts an irreversible graceful shutdown. A leader stops proposing, waits up to half a tick for its outstanding
     /// proposals to commit, and then emits [`super::ZabOutput::Resigned`]. Any other member emits it immediately.
     Resign,
+    /// This member's state or files cannot be trusted. The member leaves its role, records the loss with
+    /// [`super::DiskWrite::HistoryLost`], and neither serves nor votes until a leader has sent it a snapshot. Ignored
+    /// by a standalone server, which has no leader to sync with, and by a member that has already lost its history.
+    Damaged {
+        /// A description of the damage, for the operator.
+        reason: String,
+    },
 
     /// A notification arrived on the election port.
     Notification {
@@ -87,12 +95,24 @@ pub enum ZabInput {
         /// The configuration stored in the snapshot.
         members: EnsembleConfig,
     },
+    /// The snapshot received on this link cannot be a later state of this member's committed state. This must precede
+    /// [`ZabInput::SnapshotReceived`].
+    SnapshotConflicts {
+        /// The connection on which the snapshot is being received.
+        link: LinkId,
+    },
+    /// Snapshots are about to be purged, so the log can no longer be truncated below this zxid.
+    Purging {
+        /// The zxid of the oldest snapshot that is sure to remain.
+        oldest_snapshot: Zxid,
+    },
     /// The transactions requested by [`super::ZabOutput::ReadHistory`], or a prefix small enough to send at once. The
     /// leader requests the rest later.
     History {
         /// The learner's link.
         link: LinkId,
-        /// The logged transactions: at least one, with no gaps.
+        /// The logged transactions: at least one, with no gaps. If the DIFF has not begun, they should be preceded by
+        /// the learner's last transaction, for the fingerprint.
         entries: Vec<LogEntry>,
     },
     /// The range requested by [`super::ZabOutput::ReadHistory`] is not fully on disk, or is so large that a snapshot is
@@ -107,6 +127,16 @@ pub enum ZabInput {
         /// The connection that closed.
         link: LinkId,
     },
+
+    /// The answer to [`super::ZabOutput::DigestRequested`].
+    Digest {
+        /// The zxid in the request.
+        zxid: Zxid,
+        /// The tree's digest, or `None` if the tree is not exactly at `zxid`.
+        digest: Option<u64>,
+    },
+    /// The tree does not match the digest in a transaction, so the members should compare their trees now.
+    DigestMismatch,
 
     /// Learner: these sessions were active. They are reported to the leader in the next PING reply.
     Touched(
@@ -135,9 +165,14 @@ pub enum ZabInput {
         /// Whether the session is still valid.
         valid: bool,
     },
-    /// Leader: replies to a forwarded `sync` request once all proposals made so far are committed.
+    /// Leader: replies to a `sync` request once a quorum has confirmed this leader and all proposals made so far are
+    /// committed. The reply precedes the commits of later proposals.
     AnswerSync {
-        /// The link of the learner that asked.
-        link: LinkId,
+        /// The link of the learner that asked. If `None`, the reply is [`super::ZabOutput::Synced`].
+        link: Option<LinkId>,
     },
+    /// Requests a [`super::ZabOutput::ProbeAnswered`]. The request is dropped if there is no leader.
+    Probe,
+    /// Learner: probes have gone unanswered for too long. Ends the current role.
+    FallenBehind,
 }

@@ -29,11 +29,14 @@
 mod broadcast;
 mod config;
 mod core;
+mod digests;
 mod election;
 mod epoch;
 mod error;
+mod history_loss;
 mod input;
 mod invariants;
+mod join;
 mod leader;
 mod learner;
 mod members;
@@ -43,10 +46,12 @@ mod pending_writes;
 mod quorum;
 mod recent_log;
 pub(crate) mod reconfig;
+mod refusal;
 pub(crate) mod role_change;
 mod sync_plan;
 
 pub use config::ZabConfig;
+pub use election::MissingVotes;
 pub use epoch::{EpochError, Epochs};
 pub use error::ProposeError;
 pub use input::ZabInput;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{LinkId, ServerId, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
+use crate::wire::quorum::{DigestVerdict, ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
 
 /// A member's role in the ensemble, reported once it may serve clients in that role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,12 @@ pub enum DiskWrite {
         /// The new epoch.
         u32,
     ),
+    /// Record that the member may have lost transactions, so that it starts without history until the next
+    /// [`DiskWrite::CurrentEpoch`].
+    HistoryLost {
+        /// A description of the cause, for the operator.
+        reason: String,
+    },
     /// Append a transaction to the log.
     Append {
         /// The transaction's zxid.
@@ -177,6 +183,26 @@ pub enum ZabOutput {
         ZabRole,
     ),
 
+    /// Reply with [`super::ZabInput::Digest`] once every earlier [`ZabOutput::Committed`] is applied, and before any
+    /// later one is.
+    DigestRequested {
+        /// The zxid at which the members' trees are compared.
+        zxid: Zxid,
+    },
+    /// The result of comparing this member's tree with the others.
+    DigestVerdict {
+        /// The zxid at which the trees were compared.
+        zxid: Zxid,
+        /// The result for this member.
+        verdict: DigestVerdict,
+    },
+    /// Save the value for [`super::ZabConfig::is_unconfirmed_copy`]. `true` must be durable before any later output is
+    /// executed.
+    UnconfirmedCopy(
+        /// Whether the tree comes from a leader's snapshot and no quorum has confirmed it since.
+        bool,
+    ),
+
     /// Leader: a learner forwarded a client request.
     ForwardedRequest {
         /// The learner's link, needed to reply to a `sync`.
@@ -205,8 +231,10 @@ pub enum ZabOutput {
         /// Whether the session is still valid.
         valid: bool,
     },
-    /// Learner: the oldest forwarded `sync` is complete once every earlier [`ZabOutput::Committed`] is applied.
+    /// The oldest `sync` of this member is complete once every earlier [`ZabOutput::Committed`] is applied.
     Synced,
+    /// Every transaction that was committed before the oldest unanswered [`super::ZabInput::Probe`] has been emitted.
+    ProbeAnswered,
 
     /// The shutdown started by [`super::ZabInput::Resign`] is complete, and further inputs are ignored. Flush queued
     /// packets, then close all quorum and election connections; the other members start an election when they see them

@@ -8,16 +8,17 @@ use bytes::Bytes;
 use super::core::PeerCore;
 use super::election::{ElectionVote, FastLeaderElection};
 use super::epoch::{EpochError, Epochs, MAX_EPOCH};
-use super::leader::Leader;
+use super::leader::{Leader, ReadRequest};
 use super::learner::Learner;
 use super::members::MembershipState;
 use super::recent_log::RecentLog;
 use super::{
-    LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig, ZabInput, ZabOutput, ZabRole, invariants,
+    LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, WriteSeq, ZabConfig, ZabInput, ZabOutput, ZabRole,
+    invariants,
 };
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{ServerState, ZabPacket};
+use crate::wire::quorum::{DigestMessage, DigestVote, ServerState, VoteNotification, ZabPacket};
 
 /// The initial and maximum backoff after a role ended before it served clients, in milliseconds. The backoff doubles
 /// after each consecutive failure.
@@ -45,6 +46,14 @@ pub(super) enum RoleState {
     Learning(Box<Learner>),
 }
 
+/// The leaders that a member has refused since it last served clients.
+#[derive(Debug, Default)]
+pub(super) struct LeaderRefusals {
+    pub(super) count: u32,
+    /// Whether the last refusal was logged as an error.
+    pub(super) is_reported: bool,
+}
+
 /// The Zab state machine of one ensemble member.
 #[derive(Debug)]
 pub struct ZabPeer {
@@ -54,6 +63,10 @@ pub struct ZabPeer {
     pub(super) resignation: ResignationState,
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
+    pub(super) refusals: LeaderRefusals,
+    /// The time at which the oldest of `early_learners` connected.
+    pub(super) early_learners_since_ms: u64,
+    pub(super) role_started_ms: u64,
     /// The number of consecutive roles that ended before serving clients.
     failed_attempts: u32,
     /// Whether this member stays out of elections because its disk is stalled and it could not persist an epoch.
@@ -77,6 +90,7 @@ impl ZabPeer {
         let members = MembershipState::new(config.server_id, config.ensemble.clone());
         let mut core = PeerCore::new(config, members, epochs, log);
         core.oldest_snapshot = oldest_snapshot;
+        core.log.assume_committed(core.log.provably_committed());
         core.recover_members();
         let mut peer = Self::looking(core);
         peer.start_election(now_ms, now_ms);
@@ -104,6 +118,9 @@ impl ZabPeer {
             state,
             resignation,
             early_learners: BTreeMap::new(),
+            refusals: LeaderRefusals::default(),
+            early_learners_since_ms: 0,
+            role_started_ms: 0,
             failed_attempts: 0,
             suspended: false,
             elections_ended: 0,
@@ -117,8 +134,10 @@ impl ZabPeer {
         }
         self.core.now_ms = now_ms;
         if let Err(reason) = self.dispatch(now_ms, input) {
+            self.note_refusal(now_ms, reason);
             self.restart_election(now_ms, reason);
         }
+        self.advance_join(now_ms);
         self.on_config_change(now_ms);
         self.conclude_resignation(now_ms);
         self.conclude_election(now_ms);
@@ -139,6 +158,7 @@ impl ZabPeer {
             RoleState::Learning(learner) => learner.due_ms(),
         };
         let due = due.min(self.disk_deadline_ms().unwrap_or(u64::MAX));
+        let due = due.min(self.join_due_ms().unwrap_or(u64::MAX));
         match self.resignation {
             ResignationState::None => due,
             ResignationState::Draining { until_ms } => due.min(until_ms),
@@ -208,6 +228,36 @@ impl ZabPeer {
         self.elections_ended
     }
 
+    /// Returns whether this member leads or follows a leader that compares the members' trees. A ZooKeeper leader does
+    /// not.
+    pub fn compares_digests(&self) -> bool {
+        match &self.state {
+            RoleState::Looking => false,
+            RoleState::Leading(_) => self.core.config.compares_digests,
+            RoleState::Learning(learner) => learner.compares_digests,
+        }
+    }
+
+    /// Returns the time at which the last election ended, in milliseconds.
+    pub fn role_started_ms(&self) -> u64 {
+        self.role_started_ms
+    }
+
+    /// Returns `initLimit` in milliseconds.
+    pub fn init_limit_ms(&self) -> u64 {
+        self.core.config.init_ms()
+    }
+
+    /// Returns `syncLimit` in milliseconds.
+    pub fn sync_limit_ms(&self) -> u64 {
+        self.core.config.sync_ms()
+    }
+
+    /// Returns whether this member alone is a quorum.
+    pub fn is_quorum_by_itself(&self) -> bool {
+        self.core.members.quorums().are_met(|id| id == self.core.config.server_id)
+    }
+
     /// Returns the accepted and the current epoch.
     pub fn epochs(&self) -> Epochs {
         self.core.epochs
@@ -222,6 +272,7 @@ impl ZabPeer {
     pub fn server_state(&self) -> ServerState {
         match &self.state {
             RoleState::Looking => ServerState::Looking,
+            RoleState::Leading(leader) if leader.is_donor() => ServerState::Following,
             RoleState::Leading(_) => ServerState::Leading,
             RoleState::Learning(_) if self.core.members.observes() => ServerState::Observing,
             RoleState::Learning(_) => ServerState::Following,
@@ -236,32 +287,16 @@ impl ZabPeer {
                 self.resign(now_ms);
                 Ok(())
             }
+            ZabInput::Damaged { reason } => {
+                self.on_damaged(now_ms, reason);
+                Ok(())
+            }
             ZabInput::Persisted { through } => {
-                self.core.disk.persisted(now_ms, through);
-                if self.suspended && !self.core.is_disk_stalled() {
-                    tracing::info!("disk recovered; rejoining leader election");
-                    self.suspended = false;
-                    self.start_election(now_ms, now_ms);
-                }
-                match &mut self.state {
-                    RoleState::Looking => {}
-                    RoleState::Leading(leader) => leader.on_persisted(&mut self.core, now_ms),
-                    RoleState::Learning(learner) => learner.on_persisted(&mut self.core),
-                }
-                self.note_established();
+                self.on_persisted(now_ms, through);
                 Ok(())
             }
             ZabInput::Notification { .. } if self.suspended => Ok(()),
-            ZabInput::Notification { from, notification } => {
-                self.adopt_members(now_ms, &notification.config);
-                self.election.on_notification(now_ms, state, from, &notification, &mut self.core.outputs);
-                match &mut self.state {
-                    RoleState::Leading(leader) if self.election.is_in_later_round(&notification) => {
-                        leader.on_voter_defected(&self.core, from)
-                    }
-                    _ => Ok(()),
-                }
-            }
+            ZabInput::Notification { from, notification } => self.on_notification(now_ms, from, &notification),
             ZabInput::ElectionLinkUp { peer } => {
                 // A suspended member must not send its vote, so pass a state other than LOOKING.
                 let state = if self.suspended { ServerState::Observing } else { state };
@@ -307,6 +342,8 @@ impl ZabPeer {
     fn dispatch_to_role(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         match (&mut self.state, input) {
             (_, ZabInput::Touched(touches)) => self.core.touch(touches),
+            (_, ZabInput::Digest { zxid, digest }) => self.on_own_digest(zxid, digest),
+            (_, ZabInput::DigestMismatch) => self.on_digest_mismatch(),
             (RoleState::Learning(learner), ZabInput::ConnectFailed { leader }) => {
                 learner.connect_failed(now_ms, leader, self.election.is_unreachable(leader))?;
             }
@@ -323,6 +360,12 @@ impl ZabPeer {
             (RoleState::Learning(learner), ZabInput::SnapshotMembers { link, members }) => {
                 learner.snapshot_members(link, members);
             }
+            (RoleState::Learning(learner), ZabInput::SnapshotConflicts { link }) => {
+                learner.snapshot_conflicts(&self.core, link)?;
+            }
+            (_, ZabInput::Purging { oldest_snapshot }) => {
+                self.core.oldest_snapshot = self.core.oldest_snapshot.max(oldest_snapshot);
+            }
             (RoleState::Learning(learner), ZabInput::Forward(request)) => learner.forward(&mut self.core, request),
             (RoleState::Learning(learner), ZabInput::Revalidate { session, timeout_ms }) => {
                 learner.revalidate(&mut self.core, session, timeout_ms);
@@ -336,19 +379,80 @@ impl ZabPeer {
             (RoleState::Leading(leader), ZabInput::NoHistory { link }) => {
                 leader.on_no_history(&mut self.core, now_ms, link);
             }
-            (RoleState::Leading(leader), ZabInput::AnswerSync { link }) => leader.answer_sync(&mut self.core, link),
+            (RoleState::Leading(leader), ZabInput::AnswerSync { link }) => {
+                leader.request_read(&mut self.core, ReadRequest::Sync(link));
+            }
+            (RoleState::Leading(leader), ZabInput::Probe) => {
+                leader.request_read(&mut self.core, ReadRequest::Probe(None));
+            }
+            (RoleState::Learning(learner), ZabInput::Probe) => learner.probe(&mut self.core),
+            (RoleState::Learning(_), ZabInput::FallenBehind) => return Err(RoleExitReason::FallenBehind),
             _ => {}
         }
         Ok(())
     }
 
+    fn on_persisted(&mut self, now_ms: u64, through: WriteSeq) {
+        self.core.disk.persisted(now_ms, through);
+        if self.suspended && !self.core.is_disk_stalled() {
+            tracing::info!("disk recovered; rejoining leader election");
+            self.suspended = false;
+            self.start_election(now_ms, now_ms);
+        }
+        match &mut self.state {
+            RoleState::Looking => {}
+            RoleState::Leading(leader) => leader.on_persisted(&mut self.core, now_ms),
+            RoleState::Learning(learner) => learner.on_persisted(&mut self.core),
+        }
+        self.note_established();
+    }
+
+    fn on_notification(
+        &mut self,
+        now_ms: u64,
+        from: ServerId,
+        notification: &VoteNotification,
+    ) -> Result<(), RoleExitReason> {
+        self.adopt_members(now_ms, &notification.config);
+        self.on_peer_epoch(now_ms, from, notification);
+        let state = self.server_state();
+        self.election.on_notification(now_ms, state, from, notification, &mut self.core.outputs);
+        match &mut self.state {
+            RoleState::Leading(leader) if self.election.is_in_later_round(notification) => {
+                leader.on_voter_defected(&self.core, from)
+            }
+            RoleState::Learning(learner) if self.election.is_in_later_round(notification) => {
+                learner.on_later_round(from)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn on_own_digest(&mut self, zxid: Zxid, digest: Option<u64>) {
+        let vote = DigestVote { digest, is_copy: self.core.tree.is_copy };
+        match &mut self.state {
+            RoleState::Looking => {}
+            RoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),
+            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, DigestMessage::Report(vote)),
+        }
+    }
+
+    fn on_digest_mismatch(&mut self) {
+        self.core.tree.is_suspect = self.core.config.compares_digests;
+        let zxid = self.core.log.delivered();
+        match &mut self.state {
+            RoleState::Looking => {}
+            RoleState::Leading(leader) => leader.compare_digests_soon(&mut self.core),
+            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, DigestMessage::Mismatch),
+        }
+    }
+
     /// Returns the time at which a stalled disk ends the current role. A leader that is a quorum by itself never steps
     /// down for this reason, because no other member could replace it.
     fn disk_deadline_ms(&self) -> Option<u64> {
-        let me = self.core.config.server_id;
         let requires_disk = match &self.state {
             RoleState::Looking => false,
-            RoleState::Leading(_) => !self.core.members.quorums().are_met(|id| id == me),
+            RoleState::Leading(_) => !self.is_quorum_by_itself(),
             RoleState::Learning(learner) => learner.requires_disk_progress(),
         };
         if requires_disk { self.core.disk_stall_deadline_ms() } else { None }
@@ -358,6 +462,7 @@ impl ZabPeer {
         if self.disk_deadline_ms().is_some_and(|at| at <= now_ms) {
             return Err(RoleExitReason::DiskStalled);
         }
+        self.check_join(now_ms)?;
         match &mut self.state {
             RoleState::Looking if self.suspended => Ok(()),
             RoleState::Looking => {
@@ -371,9 +476,12 @@ impl ZabPeer {
 
     fn on_accepted(&mut self, now_ms: u64, link: LinkId) {
         match &mut self.state {
-            RoleState::Leading(leader) => leader.on_accepted(&self.core, now_ms, link),
+            RoleState::Leading(leader) if !leader.is_donor() => leader.on_accepted(&self.core, now_ms, link),
             // Other members may finish the election first and connect before this server knows that it won.
             RoleState::Looking if self.early_learners.len() < MAX_EARLY_LEARNERS && !self.suspended => {
+                if self.early_learners.is_empty() {
+                    self.early_learners_since_ms = now_ms;
+                }
                 self.early_learners.insert(link, None);
             }
             _ => self.core.emit(ZabOutput::Disconnect { link }),
@@ -406,6 +514,7 @@ impl ZabPeer {
             RoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
+            self.refusals = LeaderRefusals::default();
             self.election.established(self.core.epochs.current());
         }
     }
@@ -415,6 +524,7 @@ impl ZabPeer {
         {
             let Some(vote) = self.election.decision(now_ms) else { return };
             self.election.finish(vote);
+            self.election.announce_victory(&mut self.core.outputs);
             if let Err(reason) = self.enter_role(now_ms, vote) {
                 self.restart_election(now_ms, reason);
             }
@@ -423,13 +533,15 @@ impl ZabPeer {
 
     pub(super) fn enter_role(&mut self, now_ms: u64, vote: ElectionVote) -> Result<(), RoleExitReason> {
         self.elections_ended += 1;
+        self.role_started_ms = now_ms;
         let early_learners = std::mem::take(&mut self.early_learners);
         tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "election finished");
         if vote.leader != self.core.config.server_id {
             for link in early_learners.into_keys() {
                 self.core.emit(ZabOutput::Disconnect { link });
             }
-            self.state = RoleState::Learning(Box::new(Learner::new(&mut self.core, now_ms, vote.leader)));
+            let learner = Learner::new(&mut self.core, now_ms, vote.leader, vote.is_fallback());
+            self.state = RoleState::Learning(Box::new(learner));
             return Ok(());
         }
         self.state = RoleState::Leading(Box::new(Leader::new(&mut self.core, now_ms)));
@@ -447,9 +559,18 @@ impl ZabPeer {
     }
 
     pub(super) fn restart_election(&mut self, now_ms: u64, reason: RoleExitReason) {
+        if matches!(&self.state, RoleState::Learning(learner) if learner.awaits_leader_info()) {
+            // Stay in the election for as long as the attempt took, so that the other learners' attempts fail too.
+            self.election.avoid_leader(now_ms + now_ms.saturating_sub(self.role_started_ms));
+        }
         if let Some(served) = self.leave_role(reason)
             && self.resignation == ResignationState::None
         {
+            if reason == RoleExitReason::DiskTooSlow {
+                self.election.yield_turn();
+            } else if !served && reason != RoleExitReason::HistoryCopied {
+                self.election.on_role_failed();
+            }
             self.failed_attempts = if served { 0 } else { self.failed_attempts + 1 };
             let pause = match self.failed_attempts {
                 0 => 0,
@@ -466,13 +587,10 @@ impl ZabPeer {
             RoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
             RoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
         };
-        if matches!(reason, RoleExitReason::WouldLoseCommitted { .. }) {
-            tracing::error!(
-                %reason,
-                "safety violation: committed transactions would be lost; refusing to sync with this leader"
-            );
-        } else if reason == RoleExitReason::DiskStalled {
+        if reason == RoleExitReason::DiskStalled {
             tracing::error!(%reason, "disk stalled; this member is out of service until the disk recovers");
+        } else if matches!(reason, RoleExitReason::DiskTooSlow | RoleExitReason::FallenBehind) {
+            tracing::warn!(%reason, "leaving current role");
         } else {
             tracing::info!(%reason, "leaving current role");
         }

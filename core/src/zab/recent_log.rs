@@ -16,6 +16,17 @@ pub struct LogEntry {
     pub payload: Bytes,
 }
 
+/// The number of bytes at the start of a payload that identify a transaction: the session, request number, zxid, time
+/// and type. The rest can differ between members, because ZooKeeper encodes it again before logging it.
+const FINGERPRINT_BYTES: usize = 32;
+
+impl LogEntry {
+    /// Returns the bytes that distinguish this transaction from one with the same zxid in another history.
+    pub(super) fn fingerprint(&self) -> Bytes {
+        self.payload.slice(..self.payload.len().min(FINGERPRINT_BYTES))
+    }
+}
+
 /// The in-memory tail (window) of the transaction log. Only entries already delivered to the caller are evicted.
 #[derive(Debug)]
 pub struct RecentLog {
@@ -25,7 +36,7 @@ pub struct RecentLog {
     bytes: usize,
     /// The last zxid that was delivered to the caller as committed, or was already in the caller's state at startup.
     delivered: Zxid,
-    /// The last zxid known to be committed. Lower than `delivered` after a restart.
+    /// The last zxid known to be committed. May be lower than `delivered` after a restart.
     committed: Zxid,
     /// Entries after this zxid must still be sent to a learner. They are kept beyond `max_entries`, but not beyond
     /// `max_bytes`.
@@ -69,6 +80,28 @@ impl RecentLog {
         self.committed
     }
 
+    /// Records that the recovered log is committed up to `zxid`, according to a record from before the restart.
+    pub fn assume_committed(&mut self, zxid: Zxid) {
+        self.committed = self.committed.max(zxid.min(self.delivered));
+    }
+
+    /// Returns the last zxid that the recovered log itself proves to be committed.
+    ///
+    /// Only a standalone server writes in epoch 0, and it commits everything that it logs. A transaction of a later
+    /// epoch exists only if that epoch's leader had committed all transactions before it.
+    pub(super) fn provably_committed(&self) -> Zxid {
+        match self.last().epoch() {
+            0 => self.last(),
+            epoch => self.at_or_before(Zxid::new(epoch - 1, u32::MAX)).unwrap_or(Zxid::ZERO),
+        }
+    }
+
+    /// Returns the fingerprint of the transaction `zxid`, if it is in the window.
+    pub(super) fn fingerprint(&self, zxid: Zxid) -> Option<Bytes> {
+        let entry = self.entries.get(self.index_after(zxid).checked_sub(1)?)?;
+        (entry.zxid == zxid).then(|| entry.fingerprint())
+    }
+
     /// Retains the entries after `zxid` for a learner, beyond the entry limit but within the byte limit. `None` ends
     /// the retention.
     pub(super) fn keep_after(&mut self, zxid: Option<Zxid>) {
@@ -89,7 +122,7 @@ impl RecentLog {
     }
 
     /// Returns the entries after `zxid`, in order.
-    pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &LogEntry> {
+    pub fn after(&self, zxid: Zxid) -> impl DoubleEndedIterator<Item = &LogEntry> {
         self.entries.range(self.index_after(zxid)..)
     }
 
@@ -113,7 +146,7 @@ impl RecentLog {
     pub fn reset(&mut self, zxid: Zxid) {
         self.entries.clear();
         self.bytes = 0;
-        (self.base, self.delivered) = (zxid, zxid);
+        (self.base, self.delivered, self.committed) = (zxid, zxid, self.committed.min(zxid));
     }
 
     /// Marks the log as committed up to `zxid` and calls `deliver`, in order, for each committed entry not yet

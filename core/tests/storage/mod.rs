@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod properties;
 pub(crate) mod read_by_zookeeper;
+pub(crate) mod startup;
 pub(crate) mod store;
 pub(crate) mod support;
 pub(crate) mod zookeeper_files;

@@ -7,7 +7,7 @@
 #[path = "support/traced_disk.rs"]
 mod traced_disk;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    Disk, DurableStore, EpochFile, Error, MemDisk, RecoverOptions, RecoveredData, StoreOptions, TxnLogOptions,
-    read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
+    Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoverOptions, RecoveredData, Retention, StoreOptions,
+    TxnLogOptions, purge_superseded, read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -220,6 +220,52 @@ fn interrupted_truncation_never_goes_below_its_target() {
     }
 }
 
+/// Returns the zxids in the logs of the directories `LOG` + suffix.
+fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
+    let mut zxids = BTreeSet::new();
+    for suffix in suffixes {
+        let dir = PathBuf::from(format!("{LOG}{suffix}"));
+        let mut log = LogIterator::from_zxid(&fixture.disk, &dir, Zxid::ZERO, 1 << 20).unwrap();
+        while let Some(entry) = log.next_entry().unwrap() {
+            zxids.insert(entry.zxid.0);
+        }
+    }
+    zxids
+}
+
+/// Regression test: a truncation or a leader's snapshot deleted transactions that may have had no other copy.
+#[test]
+fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
+    let check = |suffixes: &'static [&'static str]| {
+        move |fixture: &StoreFixture, _: bool, _: StoreState| {
+            assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
+        }
+    };
+    at_every_operation(LOG, |fixture| fixture.store.truncate(Zxid(3)), check(&["", "/truncated.3"]));
+    let image = LeaderSnapshot::new(Zxid(50), 9);
+    let directories = &["", "/replaced.3b", "/replaced.3b.2", "/replaced.3b.3"];
+    at_every_operation(LOG, |fixture| fixture.install(7, &image), check(directories));
+}
+
+#[test]
+fn only_the_latest_superseded_data_is_kept() {
+    let mut fixture = StoreFixture::new(LOG);
+    fixture.store.truncate(Zxid(11)).unwrap();
+    fixture.store.set_retention(Retention::Latest);
+    for to in [10, 9] {
+        fixture.store.truncate(Zxid(to)).unwrap();
+        assert_eq!(logged(&fixture, &["/truncated.latest"]), [to + 1].into());
+    }
+    fixture.install(1, &LeaderSnapshot::new(Zxid(50), 9)).unwrap();
+    assert_eq!(logged(&fixture, &["/replaced.latest"]), (1..=9).collect());
+    fixture.install(2, &LeaderSnapshot::new(Zxid(60), 9)).unwrap();
+    let replaced = Path::new(SNAP).join("replaced.latest");
+    assert_eq!(fixture.disk.list(&replaced).unwrap(), ["snapshot.3b"]);
+    purge_superseded(&fixture.mem, Path::new(SNAP), Path::new(LOG)).unwrap();
+    assert_eq!(fixture.disk.list(&replaced).unwrap(), [""; 0]);
+    assert_eq!(logged(&fixture, &["/truncated.b", "/truncated.latest", "/replaced.latest"]), [12, 13].into());
+}
+
 #[test]
 fn epoch_write_is_atomic_and_ordered_after_appends() {
     at_every_operation(
@@ -296,7 +342,7 @@ fn marking_history_lost_clears_the_epoch_and_keeps_the_data() {
     let mut fixture = StoreFixture::new(LOG);
     fixture.store.sync().unwrap();
     let before = state(&fixture.store.reload().unwrap());
-    fixture.store.mark_history_lost().unwrap();
+    fixture.store.mark_history_lost("a test says so").unwrap();
     assert_eq!(read_epochs(&fixture.mem, Path::new(SNAP), Zxid(LAST)).unwrap().current, None);
     assert_eq!(state(&fixture.store.reload().unwrap()), before);
 }
@@ -374,10 +420,14 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let steps = |trace: &mut Vec<String>| std::mem::take(trace);
     store.truncate(Zxid(4)).unwrap();
     let truncated = [
-        "remove /data/version-2/snapshot.8",
+        "make /data/version-2/truncated.4/snapshot.8",
+        "sync /data/version-2/truncated.4",
         "sync /data/version-2",
-        "remove /logs/version-2/log.6",
+        "make /logs/version-2/truncated.4/log.6",
+        "sync /logs/version-2/truncated.4",
         "sync /logs/version-2",
+        "make /logs/version-2/truncated.4/log.5",
+        "sync /logs/version-2/truncated.4",
         "cut /logs/version-2/log.1",
     ];
     assert_eq!(steps(&mut trace.lock().unwrap()), truncated);
@@ -385,9 +435,13 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let installed = [
         "make /data/version-2/install.3b",
         "sync /data/version-2",
-        "remove /data/version-2/snapshot.0",
+        "make /data/version-2/replaced.3b/snapshot.0",
+        "sync /data/version-2/replaced.3b",
         "sync /data/version-2",
-        "remove /logs/version-2/log.1",
+        "make /logs/version-2/replaced.3b/log.1",
+        "sync /logs/version-2/replaced.3b",
+        "sync /logs/version-2",
+        "sync /data/version-2",
         "sync /logs/version-2",
         "make /data/version-2/snapshot.3b",
         "sync /data/version-2",

@@ -28,11 +28,14 @@ macro_rules! scenarios {
 }
 
 scenarios! {
+    acks_before_data_loss_do_not_count
     acks_from_an_earlier_epoch_are_ignored
+    damaged_follower_resyncs_by_snapshot
     demoted_voter_reconnects_as_observer
     disk_log_sync_counts_towards_the_sync_limit
     disk_log_sync_falls_back_to_snapshot
     election_ignores_votes_after_data_loss
+    empty_member_loses_its_vote_to_an_earlier_epoch
     epoch_ack_after_data_loss_does_not_count
     epoch_ack_counts_only_once
     follower_acks_only_durable_writes
@@ -45,9 +48,11 @@ scenarios! {
     follower_with_stalled_disk_disconnects
     force_snapshot_sync_applies_to_up_to_date_learners
     forced_snapshot_keeps_possibly_acked_entries
+    former_standalone_server_refuses_an_empty_leader
     gap_in_proposals_ends_following
     implausible_epoch_is_rejected
     lagging_learner_syncs_from_disk_log_then_window
+    lagging_learner_without_probes_is_disconnected
     leader_commits_in_order_on_quorum_ack
     leader_handles_learner_requests
     leader_is_established_once_a_quorum_has_synced
@@ -57,6 +62,7 @@ scenarios! {
     leader_steps_down_for_a_higher_accepted_epoch
     leader_steps_down_without_a_quorum
     leader_waits_for_slow_snapshot_needed_for_quorum
+    leader_with_slow_disk_hands_over
     leader_with_stalled_disk_steps_down
     learner_gives_up_early_when_both_leader_ports_are_down
     learner_joining_during_reconfig_gets_the_active_config
@@ -64,7 +70,9 @@ scenarios! {
     learner_rejects_a_lower_epoch
     learner_retries_while_leader_is_still_electing
     learners_may_connect_before_the_election_ends
+    lone_member_joins_a_leader_without_a_visible_quorum
     member_votes_after_data_loss_only_once_synced
+    member_without_history_accepts_a_conflicting_snapshot
     never_active_config_needs_no_epoch_quorum
     new_leader_steps_down_when_voters_defect
     newer_config_is_adopted_during_election
@@ -81,11 +89,15 @@ scenarios! {
     removed_leader_hands_over
     resigning_leader_commits_outstanding_proposals
     resigning_leader_waits_at_most_half_a_tick
+    same_zxid_with_another_transaction_is_refused
     second_reconfig_activates_the_first
     single_member_elects_itself
     slow_observer_sync_does_not_extend_init_limit
     snapshot_with_pending_config_requires_the_active_config
     sync_limit_rejects_observers_but_not_voters
+    sync_needs_a_joint_quorum
+    sync_needs_a_ping_sent_after_it
+    trunc_below_a_commit_that_is_sent_again_is_accepted
     trunc_below_committed_zxid_is_refused
     trunc_below_oldest_snapshot_requests_a_snapshot
     trunc_keeps_entries_that_the_leader_resends

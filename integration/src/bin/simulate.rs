@@ -7,13 +7,18 @@ use menagerie_integration::TestResult;
 use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
+use menagerie_integration::sim::partitions::PartitionSimulation;
 use menagerie_integration::sim::recipes::command::RecipeSimulation;
 use menagerie_integration::sim::service::ServiceSimulation;
 
 fn main() -> TestResult<ExitCode> {
     let arguments = SimulateArgs::parse();
     if arguments.service {
-        return arguments.search(&ServiceSimulation, " --service");
+        let selector = if arguments.storage_faults { " --service --storage-faults" } else { " --service" };
+        return arguments.search(&ServiceSimulation { damages_storage: arguments.storage_faults }, selector);
+    }
+    if arguments.partitions {
+        return arguments.search(&PartitionSimulation, " --partitions");
     }
     let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation, "") };
     for scenario in recipes::named(names.as_deref())? {

@@ -60,21 +60,38 @@ pub struct HistorySummary {
     pub reads: usize,
     /// Watch events delivered.
     pub events: usize,
-    /// Syncs that missed writes of a later epoch, because a deposed leader answered them.
-    pub stale_syncs: usize,
+    /// Syncs that received a reply.
+    pub syncs: usize,
 }
 
-/// Checks a complete history.
+/// The writes that a `sync` must cover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncGuarantee {
+    /// Everything that any client had seen when the `sync` was sent. This holds if Menagerie leads.
+    Linearizable,
+    /// The writes acknowledged in the leader's own epoch. A deposed ZooKeeper leader still answers `sync`.
+    WithinEpoch,
+}
+
+/// Checks a complete history of an ensemble that Menagerie leads.
 ///
 /// # Errors
 /// Returns the first violation found.
 pub fn check(history: &ServiceHistory) -> Result<HistorySummary, HistoryViolation> {
+    check_with(history, SyncGuarantee::Linearizable)
+}
+
+/// Checks a complete history, in which `sync` has the given guarantee.
+///
+/// # Errors
+/// Returns the first violation found.
+pub fn check_with(history: &ServiceHistory, guarantee: SyncGuarantee) -> Result<HistorySummary, HistoryViolation> {
     let replayed = replay::replay(history)?;
     let mut summary = HistorySummary::default();
     for log in &history.clients {
         client::check(log, &replayed, &mut summary)?;
     }
-    real_time::check(history, &replayed, &mut summary)?;
+    real_time::check(history, &replayed, guarantee, &mut summary)?;
     Ok(summary)
 }
 

@@ -1,14 +1,14 @@
 //! Checks real-time order across clients.
 //!
 //! A write that was acknowledged before another write was sent must have the lower zxid. A sync must cover every write
-//! that was acknowledged before the sync was sent. As in ZooKeeper, a sync that a deposed leader answers may miss the
-//! writes of later epochs.
+//! that any client had seen before the sync was sent. A later read of the same client reflects at least the sync's
+//! zxid, so the two together are linearizable.
 
 use menagerie_core::wire::Zxid;
 
 use super::history::{ClientEvent, ClientRequest, ServiceHistory};
 use super::replay::ReplayResult;
-use super::{HistorySummary, HistoryViolation, violation};
+use super::{HistorySummary, HistoryViolation, SyncGuarantee, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TimelineEvent {
@@ -31,6 +31,7 @@ struct OrderedRequest<'a> {
 pub fn check(
     history: &ServiceHistory,
     replay: &ReplayResult,
+    guarantee: SyncGuarantee,
     summary: &mut HistorySummary,
 ) -> Result<(), HistoryViolation> {
     let (mut timeline, mut requests) = (Vec::new(), Vec::new());
@@ -50,9 +51,11 @@ pub fn check(
                     }
                 }
                 ClientEvent::Response { xid, zxid, .. } => {
-                    if replay.writes.contains_key(&(session, *xid)) {
+                    if guarantee == SyncGuarantee::Linearizable || replay.writes.contains_key(&(session, *xid)) {
                         timeline.push((entry.at, TimelineEvent::Acknowledged(*zxid)));
-                    } else if let Some((sent_at, request)) = syncs.remove(xid) {
+                    }
+                    if let Some((sent_at, request)) = syncs.remove(xid) {
+                        summary.syncs += 1;
                         timeline.push((sent_at, TimelineEvent::Sent(requests.len())));
                         requests.push(OrderedRequest { client: &log.name, request, at: *zxid });
                     }
@@ -67,7 +70,7 @@ pub fn check(
     for (_, event) in timeline {
         match event {
             TimelineEvent::Acknowledged(zxid) => acknowledged = acknowledged.max(zxid),
-            TimelineEvent::Sent(ordered) => check_order(&requests[ordered], acknowledged, summary)?,
+            TimelineEvent::Sent(ordered) => check_order(&requests[ordered], acknowledged, guarantee)?,
         }
     }
     Ok(())
@@ -76,16 +79,14 @@ pub fn check(
 fn check_order(
     ordered: &OrderedRequest<'_>,
     acknowledged: Zxid,
-    summary: &mut HistorySummary,
+    guarantee: SyncGuarantee,
 ) -> Result<(), HistoryViolation> {
     let OrderedRequest { client, request, at } = ordered;
     let is_sync = matches!(request, ClientRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());
     }
-    // As in ZooKeeper, a leader answers a sync without confirming that it is still the leader.
-    if is_sync && at.epoch() < acknowledged.epoch() {
-        summary.stale_syncs += 1;
+    if is_sync && guarantee == SyncGuarantee::WithinEpoch && at.epoch() < acknowledged.epoch() {
         return Ok(());
     }
     let invariant = if is_sync { "sync covers acknowledged writes" } else { "writes are linearizable" };

@@ -103,7 +103,7 @@ fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut ServiceHistory)) {
 #[test]
 fn valid_history_passes() {
     let summary = check(&valid_history()).unwrap();
-    assert_eq!(summary, HistorySummary { writes: 2, reads: 2, events: 1, stale_syncs: 0 });
+    assert_eq!(summary, HistorySummary { writes: 2, reads: 2, events: 1, syncs: 1 });
 }
 
 #[test]
@@ -199,6 +199,29 @@ fn detects_late_duplicate_missing_and_spurious_watch_events() {
 fn detects_sync_that_misses_acknowledged_write() {
     assert_violates("sync covers acknowledged writes", |history| {
         history.clients[1].entries[2] = response(6, 1, 2, ClientResponse::Done);
+    });
+}
+
+#[test]
+fn detects_sync_that_misses_a_later_epoch_unless_zookeeper_leads() {
+    let (mut history, later) = (valid_history(), Zxid::new(1, 1).0);
+    history.committed[3] = record(later, SESSION_1, 2, set("/a", 1));
+    history.clients[0].entries[4] = response(12, 2, later, ClientResponse::Stat(node(3, later, 1, 0)));
+    history.clients[1].entries.truncate(1);
+    let sync = request(13, 1, ClientRequest::Sync { path: "/a".into() });
+    history.clients[1].entries.extend([sync, response(14, 1, 3, ClientResponse::Done)]);
+    assert_eq!(check(&history).unwrap_err().invariant, "sync covers acknowledged writes");
+    check_with(&history, SyncGuarantee::WithinEpoch).unwrap();
+}
+
+#[test]
+fn detects_sync_that_misses_a_write_that_another_client_has_read() {
+    assert_violates("sync covers acknowledged writes", |history| {
+        let sync = request(15, 3, ClientRequest::Sync { path: "/a".into() });
+        history.clients[0].entries.truncate(4);
+        let resumed = ClientLogEntry { at: 10, event: ClientEvent::Disconnected };
+        let stale = response(16, 3, 3, ClientResponse::Done);
+        history.clients[0].entries.extend([resumed, connected(11, SESSION_1), sync, stale]);
     });
 }
 

@@ -17,6 +17,12 @@ pub struct SimulateArgs {
     /// Simulate complete members with clients, instead of consensus alone
     #[arg(long, conflicts_with = "recipes")]
     pub service: bool,
+    /// With --service: damage the members' files in every run, instead of in every fourth
+    #[arg(long, requires = "service")]
+    pub storage_faults: bool,
+    /// Simulate lasting partial partitions: seeds 1 to 4096 are all graphs of 3 members, later ones have 5
+    #[arg(long, conflicts_with_all = ["service", "recipes"])]
+    pub partitions: bool,
     /// Run the named recipe, or all recipes, on real clients of simulated members
     #[arg(long, value_name = "NAME")]
     #[allow(clippy::option_option, reason = "clap's type for a flag with an optional value")]

@@ -59,6 +59,8 @@ pub struct ConsensusReport {
     pub log_reads: usize,
     /// Number of epochs that began without a quorum of a proposed configuration that was never committed.
     pub ignored_configs: usize,
+    /// Number of times that an elected member requested a learner's history.
+    pub history_copies: usize,
 }
 
 /// The state that the consensus simulation adds to the shared event loop.
@@ -177,6 +179,12 @@ impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
             self.handle_output(at, output)?;
         }
         let SimMember { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(()) };
+        if process.peer.has_refused_leader() {
+            return violated(self.now_ms, "no legitimate leader is refused", format!("member {at} refuses its leader"));
+        }
+        if process.role != ZabRole::Looking {
+            disk.record_committed(process.peer.log().committed());
+        }
         if disk.newest_unsynced().is_some() {
             process.disk_stalled_ms.get_or_insert(self.now_ms);
         }
@@ -257,7 +265,8 @@ impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
             return violated(self.now_ms, "the ensemble recovers", detail);
         }
         let (events, log_reads, ignored_configs) = (self.events, self.log_reads, self.oracle.ignored_configs());
-        Ok(ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs })
+        let history_copies = self.history_copies;
+        Ok(ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs, history_copies })
     }
 }
 
@@ -282,7 +291,11 @@ impl SimWorld<ConsensusModel> {
                 if let ZabPacket::AckEpoch { current_epoch: Some(_), .. } = packet {
                     self.oracle.on_epoch_ack(self.now_ms, at, process.peer.epochs().accepted())?;
                 }
+                let is_donor = process.peer.server_state() == ServerState::Following;
                 if let Some(bug) = bug {
+                    if is_donor && bug.omits_from_donation(&packet) {
+                        return Ok(());
+                    }
                     bug.corrupt_packet(&mut packet);
                     if let Some(reply) = bug.forged_reply(&packet, self.is_for_proposed_voter(at, link, &packet)) {
                         self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(reply)));
@@ -429,13 +442,16 @@ impl Simulation for ConsensusSimulation {
         sum.reconfigurations += report.reconfigurations;
         sum.log_reads += report.log_reads;
         sum.ignored_configs += report.ignored_configs;
+        sum.history_copies += report.history_copies;
     }
 
     fn format_report(&self, sum: &ConsensusReport) -> String {
-        let ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs } = sum;
+        let ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs, history_copies } =
+            sum;
         format!(
             "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
-             {ignored_configs} epochs that ignored an uncommitted configuration, {log_reads} log reads for learners"
+             {ignored_configs} epochs that ignored an uncommitted configuration, {log_reads} log reads for learners, \
+             {history_copies} history copies"
         )
     }
 }

@@ -47,11 +47,15 @@ pub enum ConsensusBug {
     /// A new leader assumes that voters that are only in the pending configuration have acknowledged its epoch and lack
     /// the reconfiguration.
     PendingConfigIgnored,
+    /// After a restart, a member assumes that its whole log is committed, and refuses legitimate truncations.
+    WholeLogAssumedCommitted,
+    /// An elected member that copies a learner's history gets its `currentEpoch`, but not its transactions.
+    CopyLacksTransactions,
 }
 
 impl ConsensusBug {
     /// All bugs, with their command-line names.
-    pub const ALL: [(ConsensusBug, &'static str); 18] = [
+    pub const ALL: [(ConsensusBug, &'static str); 20] = [
         (ConsensusBug::AckBeforeSync, "ack-before-sync"),
         (ConsensusBug::CommitWithoutQuorum, "commit-without-quorum"),
         (ConsensusBug::EpochNotPersisted, "epoch-not-persisted"),
@@ -70,6 +74,8 @@ impl ConsensusBug {
         (ConsensusBug::TimersWaitForDisk, "timers-wait-for-disk"),
         (ConsensusBug::PortsChangedEarly, "ports-changed-early"),
         (ConsensusBug::PendingConfigIgnored, "pending-config-ignored"),
+        (ConsensusBug::WholeLogAssumedCommitted, "whole-log-assumed-committed"),
+        (ConsensusBug::CopyLacksTransactions, "copy-lacks-transactions"),
     ];
 
     /// Returns true if this bug reports `write` as durable before the fsync.
@@ -107,6 +113,12 @@ impl ConsensusBug {
             }
             _ => None,
         }
+    }
+
+    /// Returns true if this bug drops `packet` when a learner sends its history to the elected member.
+    pub fn omits_from_donation(self, packet: &ZabPacket) -> bool {
+        self == ConsensusBug::CopyLacksTransactions
+            && matches!(packet, ZabPacket::Proposal { .. } | ZabPacket::Commit { .. })
     }
 
     /// Applies this bug to an outgoing election notification.

@@ -1,6 +1,6 @@
 //! A member's simulated disk. Writes become durable in order, and a crash loses a suffix of the unsynced writes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
@@ -19,6 +19,8 @@ struct DurableState {
     /// The snapshot, represented by the transactions that it contains.
     snapshot: Vec<EncodedTxn>,
     log: Vec<EncodedTxn>,
+    /// True if the member knows that it may have lost data.
+    is_lost: bool,
 }
 
 impl DurableState {
@@ -28,8 +30,8 @@ impl DurableState {
 
     /// Returns true if this state has the same epochs and last zxid as `found`.
     fn matches(&self, found: RecoveredPosition) -> bool {
-        (found.accepted.unwrap_or(0), found.current.unwrap_or(0), found.last)
-            == (self.accepted, self.current, self.last())
+        let found = (found.accepted.unwrap_or(0), found.current.unwrap_or(0), found.last);
+        !self.is_lost && found == (self.accepted, self.current, self.last())
     }
 
     fn truncate(&mut self, to: Zxid) {
@@ -43,7 +45,7 @@ impl DurableState {
 }
 
 /// The epochs and last zxid that the real storage code recovers from a member's files after a crash.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveredPosition {
     /// The epoch in the `acceptedEpoch` file, if it exists.
     pub accepted: Option<u32>,
@@ -71,6 +73,12 @@ pub struct SimDisk {
     /// The error of a write that could not be performed.
     write_error: Option<String>,
     planted_bug: Option<ConsensusBug>,
+    /// The transactions that were durable until a storage fault. A leader may still count their acknowledgements.
+    forgotten: BTreeSet<EncodedTxn>,
+    /// True from a storage fault until the member has synced with a leader.
+    has_forgotten: bool,
+    /// The contents of the file `committedZxid`.
+    committed: Zxid,
 }
 
 impl SimDisk {
@@ -140,9 +148,56 @@ impl SimDisk {
         true
     }
 
+    /// Mirrors the loss of the real files. `is_detected` is true if the member knows of the loss.
+    pub fn forget(&mut self, is_detected: bool) {
+        self.forgotten.extend(self.durable_txns());
+        self.queue.clear();
+        (self.durable, self.has_forgotten) = (DurableState { is_lost: is_detected, ..DurableState::default() }, true);
+    }
+
+    /// Returns true if the member has lost data and has not received a leader's history since. That history need not be
+    /// durable yet, because all later writes, including a new epoch, are queued behind it.
+    pub fn has_forgotten(&self) -> bool {
+        self.has_forgotten && !self.queue.iter().any(|it| matches!(it.write, Some(DiskWrite::CurrentEpoch(_))))
+    }
+
+    /// Returns true if the member has durably accepted an epoch.
+    pub fn has_accepted_epoch(&self) -> bool {
+        self.durable.accepted > 0
+    }
+
+    /// Returns true if the member has the history of some leader.
+    pub fn has_synced(&self) -> bool {
+        self.durable.current > 0 && !self.has_forgotten && !self.durable.is_lost
+    }
+
+    /// Returns true if the member has recorded a loss, or is about to.
+    pub fn may_be_marked_lost(&self) -> bool {
+        self.durable.is_lost || self.queue.iter().any(|it| matches!(it.write, Some(DiskWrite::HistoryLost { .. })))
+    }
+
+    /// Records that the leader of `epoch` has learned of the loss, and so must not count the old acknowledgements.
+    pub fn withdraw_acks(&mut self, epoch: u32) {
+        self.forgotten.retain(|(zxid, _)| zxid.epoch() != epoch);
+    }
+
     /// Overwrites the durable epochs with the ones that the real storage code recovered.
     pub fn set_epochs(&mut self, accepted: u32, current: u32) {
         (self.durable.accepted, self.durable.current) = (accepted, current);
+    }
+
+    /// Records that the member knows its log to be committed up to `zxid`, as far as the log is durable.
+    pub fn record_committed(&mut self, zxid: Zxid) {
+        self.committed = self.committed.max(zxid.min(self.durable.last()));
+    }
+
+    /// Returns the zxid up to which a restarted member knows its log to be committed.
+    pub fn recorded_committed(&self) -> Zxid {
+        match self.planted_bug {
+            Some(ConsensusBug::WholeLogAssumedCommitted) => self.durable.last(),
+            _ if self.committed > self.durable.last() => Zxid::ZERO,
+            _ => self.committed,
+        }
     }
 
     /// Returns all durable transactions: the snapshot's, followed by the log's.
@@ -160,12 +215,12 @@ impl SimDisk {
         self.queue.len()
     }
 
-    /// Returns true if `txn` is durable.
+    /// Returns true if `txn` is durable, or was until a storage fault.
     pub fn is_durable(&self, txn: &EncodedTxn) -> bool {
         let contains = |txns: &[EncodedTxn]| {
             txns.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| txns[at].1 == txn.1)
         };
-        contains(&self.durable.log) || contains(&self.durable.snapshot)
+        contains(&self.durable.log) || contains(&self.durable.snapshot) || self.forgotten.contains(txn)
     }
 
     /// Moves all durable transactions into the snapshot, and empties the log.
@@ -177,7 +232,7 @@ impl SimDisk {
     /// Returns all durable transactions and the initial state for a `ZabPeer`, whose in-memory log holds the last
     /// `window` transactions.
     pub fn recover(&self, window: usize) -> Result<(Vec<EncodedTxn>, RecoveredZabState), String> {
-        let DurableState { accepted, current, snapshot, log } = &self.durable;
+        let DurableState { accepted, current, snapshot, log, .. } = &self.durable;
         let state = self.durable_txns();
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         // If the epoch files were never written, a server uses the epoch of its last transaction.
@@ -186,7 +241,8 @@ impl SimDisk {
         let recent = log.len().saturating_sub(window);
         let before = log[..recent].last().or(snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let entries = log[recent..].iter().map(|(zxid, payload)| LogEntry { zxid: *zxid, payload: payload.clone() });
-        let log = RecentLog::new(before, entries.collect(), window, usize::MAX);
+        let mut log = RecentLog::new(before, entries.collect(), window, usize::MAX);
+        log.assume_committed(self.recorded_committed());
         let is_known = self.planted_bug != Some(ConsensusBug::TruncateBelowSnapshot);
         let oldest_snapshot = if is_known { self.durable.oldest_state() } else { Zxid::ZERO };
         Ok((state, RecoveredZabState { epochs, log, oldest_snapshot }))
@@ -212,7 +268,10 @@ impl SimDisk {
         let Some(write) = write else { return };
         match write {
             DiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
-            DiskWrite::CurrentEpoch(epoch) => durable.current = epoch,
+            DiskWrite::CurrentEpoch(epoch) => {
+                (durable.current, durable.is_lost, self.has_forgotten) = (epoch, false, false)
+            }
+            DiskWrite::HistoryLost { .. } => durable.is_lost = true,
             DiskWrite::Append { zxid, payload } => durable.log.push((zxid, payload)),
             DiskWrite::Truncate { to } if to < durable.oldest_state() => {
                 self.write_error =
@@ -224,6 +283,7 @@ impl SimDisk {
                     durable.log.clear();
                 }
                 durable.snapshot = state;
+                self.committed = Zxid::ZERO;
             }
         }
     }

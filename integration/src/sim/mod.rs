@@ -11,6 +11,7 @@
 //! | [`violation`] | the invariants that all simulations check |
 //! | [`command`] | the command line |
 //! | [`consensus`] | the simulation of Zab alone, with its [`oracle`], reconfigurations and planted bugs |
+//! | [`partitions`] | Zab under lasting partial partitions |
 //! | [`service`] | the simulation of complete members with clients |
 //! | [`recipes`] | recipes on real clients, against the service simulation |
 
@@ -23,6 +24,7 @@ pub mod nemesis;
 pub mod network;
 pub mod options;
 pub mod oracle;
+pub mod partitions;
 pub mod recipes;
 pub mod reconfig;
 pub mod service;

@@ -1,6 +1,6 @@
 //! The faults that simulations inject, and their probabilities.
 //!
-//! Each `draw_*` function takes the number of members. It returns a delay in milliseconds and the next fault.
+//! Each `draw_*` function returns a delay in milliseconds and the next fault.
 
 use super::network::MemberIndex;
 
@@ -21,9 +21,16 @@ pub enum SimFault {
     CutOneWay(MemberIndex, MemberIndex),
     /// Partitions one member from all others.
     Isolate(MemberIndex),
+    /// Partitions the leader from all others. Only its learners see their links close, so they elect a new leader
+    /// while the old one still serves.
+    DeposeLeader,
     /// Partitions the members below this index from the others.
     Split(MemberIndex),
-    /// Ends all partitions.
+    /// Blocks the quorum ports of all members except this one.
+    BlockOtherQuorumPorts(MemberIndex),
+    /// Makes each message on a peer link to this member take this many milliseconds.
+    SlowLinks(MemberIndex, u64),
+    /// Ends all partitions, and restores the speed of all links.
     Heal,
     /// Closes a member's peer links.
     BreakLinks(MemberIndex),
@@ -63,7 +70,8 @@ pub fn draw_consensus_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, Si
         24..28 => SimFault::CrashAll,
         28..48 => SimFault::Start(one),
         48..56 => SimFault::StartAll,
-        56..64 => SimFault::CutOneWay(one, other),
+        56..61 => SimFault::CutOneWay(one, other),
+        61..64 => SimFault::BlockOtherQuorumPorts(one),
         64..69 => SimFault::Isolate(one),
         69..72 => SimFault::Split(one),
         72..84 => SimFault::Heal,
@@ -83,9 +91,12 @@ pub fn draw_service_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimF
         18..21 => SimFault::CrashAll,
         21..40 => SimFault::Start(one),
         40..50 => SimFault::StartAll,
-        50..57 => SimFault::CutOneWay(one, other),
-        57..62 => SimFault::Isolate(one),
-        62..65 => SimFault::Split(one),
+        50..53 => SimFault::CutOneWay(one, other),
+        53..55 => SimFault::BlockOtherQuorumPorts(one),
+        55..57 => SimFault::SlowLinks(one, [10, 30][rng.usize(..2)]),
+        57..59 => SimFault::Isolate(one),
+        59..63 => SimFault::DeposeLeader,
+        63..65 => SimFault::Split(one),
         65..78 => SimFault::Heal,
         78..82 => SimFault::BreakLinks(one),
         82..86 => SimFault::BreakClients(one),
@@ -95,6 +106,22 @@ pub fn draw_service_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimF
         _ => SimFault::SetVoteLoss([0, 5, 30][rng.usize(..3)]),
     };
     (draw_delay(rng, 1_200), fault)
+}
+
+/// Draws a fault for a service run in which deposed leaders keep serving.
+pub fn draw_partition_fault(rng: &mut fastrand::Rng) -> (u64, SimFault) {
+    (rng.u64(200..500), if rng.bool() { SimFault::DeposeLeader } else { SimFault::Heal })
+}
+
+/// Draws a fault for a service run in which members often crash during an fsync.
+pub fn draw_restart_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
+    let one = rng.usize(..members);
+    let fault = match rng.u8(..10) {
+        0..4 => SimFault::Crash(one),
+        4..9 => SimFault::StartAll,
+        _ => SimFault::SetFsyncLatency(one, 60),
+    };
+    (rng.u64(20..200), fault)
 }
 
 fn draw_pair(rng: &mut fastrand::Rng, members: usize) -> (MemberIndex, MemberIndex) {

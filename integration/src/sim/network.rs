@@ -1,7 +1,7 @@
 //! The simulated network between members: links and partitions.
 //!
 //! A link is a pair of ordered streams, like a TCP connection. Once a stream loses a message, it delivers nothing more.
-//! A partition blocks one direction between two members.
+//! A partition blocks one direction between two members, on both ports or on one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +22,35 @@ struct SimLink {
     has_lost_data: [bool; 2],
 }
 
+/// The way in which a connection to a blocked quorum port fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DialFailure {
+    /// The connection is refused at once.
+    Refused,
+    /// The attempt gets no response.
+    Dropped,
+    /// A proxy accepts the connection and forwards nothing.
+    Ignored,
+}
+
+impl DialFailure {
+    /// Draws one of the failures.
+    pub fn draw(rng: &mut fastrand::Rng) -> Self {
+        [DialFailure::Refused, DialFailure::Dropped, DialFailure::Ignored][rng.usize(..3)]
+    }
+}
+
 /// The links between members, and the directions that partitions block.
 #[derive(Debug, Default)]
 pub struct SimNetwork {
     links: BTreeMap<LinkId, SimLink>,
     next: LinkId,
     cut: BTreeSet<(MemberIndex, MemberIndex)>,
+    blocked_votes: BTreeSet<(MemberIndex, MemberIndex)>,
+    /// The pairs of learner and leader that cannot connect.
+    blocked_dials: BTreeMap<(MemberIndex, MemberIndex), DialFailure>,
+    /// The members behind a slow link, each with the time that one message to it takes, in milliseconds.
+    slow: BTreeMap<MemberIndex, u64>,
 }
 
 impl SimNetwork {
@@ -48,7 +71,8 @@ impl SimNetwork {
         if !link.open[end] {
             return None;
         }
-        link.arrives_ms[end] = link.arrives_ms[end].max(arrives_ms);
+        let transfer_ms = self.slow.get(&link.ends[1 - end]).copied().unwrap_or(0);
+        link.arrives_ms[end] = (link.arrives_ms[end] + transfer_ms).max(arrives_ms);
         Some((link.ends[1 - end], link.arrives_ms[end]))
     }
 
@@ -58,7 +82,8 @@ impl SimNetwork {
         let Some(link) = self.links.get_mut(&link) else { return false };
         let Some(end) = link.end(to) else { return false };
         let sender = 1 - end;
-        if self.cut.contains(&(link.ends[sender], to)) {
+        if self.cut.contains(&(link.ends[sender], to)) || self.blocked_dials.contains_key(&(link.ends[0], link.ends[1]))
+        {
             link.has_lost_data[sender] = true;
         }
         link.open[end] && !link.has_lost_data[sender]
@@ -89,6 +114,36 @@ impl SimNetwork {
         !self.cut.contains(&(from, to))
     }
 
+    /// Returns true if election notifications from `from` reach `to`.
+    pub fn delivers_votes(&self, from: MemberIndex, to: MemberIndex) -> bool {
+        self.reaches(from, to) && !self.blocked_votes.contains(&(from, to))
+    }
+
+    /// Returns how a connection from `from` to the quorum port of `to` fails, if that port is blocked.
+    pub fn dial_failure(&self, from: MemberIndex, to: MemberIndex) -> Option<DialFailure> {
+        self.blocked_dials.get(&(from, to)).copied()
+    }
+
+    /// Returns true if member `at` has accepted `link`.
+    pub fn has_accepted(&self, link: LinkId, at: MemberIndex) -> bool {
+        self.links.get(&link).is_some_and(|link| link.ends[1] == at)
+    }
+
+    /// Drops the election notifications from `from` to `to`.
+    pub fn block_votes(&mut self, from: MemberIndex, to: MemberIndex) {
+        self.blocked_votes.insert((from, to));
+    }
+
+    /// Blocks the existing and new connections from `from` to the quorum port of `to`.
+    pub fn block_quorum_port(&mut self, from: MemberIndex, to: MemberIndex, failure: DialFailure) {
+        self.blocked_dials.insert((from, to), failure);
+    }
+
+    /// Limits each link towards member `to` to one message per `transfer_ms`.
+    pub fn slow_down(&mut self, to: MemberIndex, transfer_ms: u64) {
+        self.slow.insert(to, transfer_ms);
+    }
+
     /// Blocks traffic from `from` to `to`.
     pub fn cut(&mut self, from: MemberIndex, to: MemberIndex) {
         self.cut.insert((from, to));
@@ -104,6 +159,9 @@ impl SimNetwork {
     /// Ends all partitions. Streams that have lost a message do not recover.
     pub fn heal(&mut self) {
         self.cut.clear();
+        self.blocked_votes.clear();
+        self.blocked_dials.clear();
+        self.slow.clear();
     }
 
     /// Removes the links that both ends have closed.

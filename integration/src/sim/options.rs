@@ -36,8 +36,12 @@ pub struct SimOptions<B> {
     pub clients: usize,
     /// Service only: true if members run the real storage code, on disks that tear writes and fail.
     pub uses_real_storage: bool,
+    /// Service only: true if the files of the real storage code are also lost and corrupted.
+    pub damages_storage: bool,
     /// Service only: true if the members' wall clocks never jump.
     pub has_accurate_clocks: bool,
+    /// Service only: true if one member's tree is corrupted. Has no effect together with `uses_real_storage`.
+    pub corrupts_tree: bool,
 }
 
 impl<B> SimOptions<B> {
@@ -61,7 +65,9 @@ impl<B> SimOptions<B> {
             reconfig_interval_ms: 0,
             clients: 0,
             uses_real_storage: false,
+            damages_storage: false,
             has_accurate_clocks: false,
+            corrupts_tree: false,
         };
         (rng, options)
     }

@@ -13,7 +13,7 @@ use menagerie_core::zab::{LinkId, WriteSeq, ZabConfig, ZabInput, ZabOutput};
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
 use super::nemesis::SimFault;
-use super::network::{MemberIndex, SimNetwork};
+use super::network::{DialFailure, MemberIndex, SimNetwork};
 use super::options::SimOptions;
 use super::violation::SimViolation;
 
@@ -161,7 +161,8 @@ pub struct SimMember<M: SimModel> {
     pub incarnation: u64,
     /// True while an fsync is in progress.
     pub is_syncing: bool,
-    max_sync_ms: u64,
+    /// The maximum duration of an fsync, in milliseconds.
+    pub max_sync_ms: u64,
     /// The time of the earliest scheduled [`SimEvent::Timer`].
     timer_ms: Option<u64>,
     /// While the member is paused, the events that have been deferred.
@@ -221,6 +222,8 @@ pub struct SimWorld<M: SimModel> {
     pub events: u64,
     /// The number of successful log reads for learners that were far behind.
     pub log_reads: usize,
+    /// The number of times that an elected member requested a learner's history.
+    pub history_copies: usize,
     queue: SimEventQueue<SimEvent<M::Event>>,
     /// The deferred events of the member that is resuming now.
     overdue: VecDeque<SimEvent<M::Event>>,
@@ -252,6 +255,7 @@ where
             model,
             events: 0,
             log_reads: 0,
+            history_copies: 0,
             queue: SimEventQueue::default(),
             overdue: VecDeque::new(),
             vote_loss_percent: 0,
@@ -411,7 +415,7 @@ where
             SimEvent::FalselySynced(at, incarnation, through) if self.is_current(at, incarnation) => {
                 self.on_persisted(at, through)
             }
-            SimEvent::Vote(at, from, notification) if self.network.reaches(from, at) => {
+            SimEvent::Vote(at, from, notification) if self.network.delivers_votes(from, at) => {
                 self.zab_input(at, ZabInput::Notification { from: self.members[from].id, notification })
             }
             SimEvent::Connect(at, to) if self.members[at].is_up() => self.connect(at, to),
@@ -493,6 +497,7 @@ where
                 self.schedule(delay, SimEvent::LogRead(at, incarnation, link, after, through));
             }
             ZabOutput::Disconnect { link } => self.disconnect(at, link),
+            ZabOutput::UnconfirmedCopy(is_copy) => self.members[at].config.is_unconfirmed_copy = is_copy,
             ZabOutput::Activated(members) => self.members[at].config.ensemble = members,
             _ => {}
         }
@@ -500,6 +505,9 @@ where
 
     /// Sends a message on a peer link.
     pub fn send(&mut self, from: MemberIndex, link: LinkId, message: LinkMessage) {
+        if matches!(message, LinkMessage::Packet(ZabPacket::AckEpoch { .. })) && self.network.has_accepted(link, from) {
+            self.history_copies += 1;
+        }
         let arrives_ms = self.now_ms + self.link_delay();
         if let Some((to, at_ms)) = self.network.send(link, from, arrives_ms) {
             self.schedule(at_ms - self.now_ms, SimEvent::Receive(to, link, message));
@@ -530,7 +538,16 @@ where
 
     fn connect(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), SimViolation> {
         let leader = self.members[to].id;
-        let is_reachable = self.network.reaches(from, to) && self.network.reaches(to, from);
+        let is_reachable = match self.network.dial_failure(from, to) {
+            None => self.network.reaches(from, to) && self.network.reaches(to, from),
+            Some(DialFailure::Refused) => false,
+            Some(DialFailure::Dropped) => return Ok(()),
+            Some(DialFailure::Ignored) => {
+                let link = self.network.open_link(from, to);
+                self.network.close(link, to);
+                return self.zab_input(from, ZabInput::Connected { link, leader });
+            }
+        };
         if !is_reachable || !self.members[to].is_up() || !self.accepts(from, to) {
             return self.zab_input(from, ZabInput::ConnectFailed { leader });
         }
@@ -544,7 +561,8 @@ where
         self.network.close(link, at);
     }
 
-    fn inject(&mut self, fault: SimFault) -> Result<(), SimViolation> {
+    /// Applies a fault now.
+    pub fn inject(&mut self, fault: SimFault) -> Result<(), SimViolation> {
         let count = self.members.len();
         match fault {
             SimFault::Crash(at) => self.crash(at),
@@ -554,7 +572,15 @@ where
             SimFault::StartAll => (0..count).try_for_each(|at| self.start(at))?,
             SimFault::CutOneWay(from, to) => self.network.cut(from, to),
             SimFault::Isolate(one) => self.network.partition(count, |at| at == one),
+            SimFault::DeposeLeader => self.depose_leader()?,
             SimFault::Split(boundary) => self.network.partition(count, |at| at < boundary),
+            SimFault::BlockOtherQuorumPorts(open) => {
+                let failure = DialFailure::draw(&mut self.rng);
+                for to in (0..count).filter(|to| *to != open) {
+                    (0..count).for_each(|from| self.network.block_quorum_port(from, to, failure));
+                }
+            }
+            SimFault::SlowLinks(at, transfer_ms) => self.network.slow_down(at, transfer_ms),
             SimFault::Heal => self.network.heal(),
             SimFault::BreakLinks(at) => {
                 for link in self.network.links_of(at) {
@@ -570,6 +596,21 @@ where
             }
             SimFault::Pause(..) => {}
             SimFault::BreakClients(_) | SimFault::SetClockOffset(..) => self.inject_model_fault(fault),
+        }
+        Ok(())
+    }
+
+    fn depose_leader(&mut self) -> Result<(), SimViolation> {
+        let count = self.members.len();
+        let leads =
+            |at: &MemberIndex| self.network.links_of(*at).iter().any(|link| self.network.has_accepted(*link, *at));
+        let Some(leader) = (0..count).find(leads) else { return Ok(()) };
+        self.network.partition(count, |at| at == leader);
+        for link in self.network.links_of(leader) {
+            if let Some(learner) = self.network.other_end(link, leader).filter(|at| !self.members[*at].is_paused()) {
+                self.network.close(link, learner);
+                self.zab_input(learner, ZabInput::LinkClosed { link })?;
+            }
         }
         Ok(())
     }

@@ -1,25 +1,20 @@
 //! `menagerie backup`: downloads a snapshot to a temporary file, fsyncs and verifies it, and only then renames it to
 //! the target.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
+use hyper::Uri;
 use hyper::body::Incoming;
-use hyper::header::HeaderValue;
-use hyper::{Response, Uri};
-use menagerie_core::storage::{Backup, RealDisk};
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
 use super::error::BackupCommandError;
-use super::{describe, http};
-
-/// Entry size limit when verifying the download. The server's `jute.maxbuffer` is unknown here, so this exceeds any
-/// practical value.
-const MAX_ENTRY_BYTES: usize = 1 << 30;
+use super::http::{self, HttpOptions};
+use super::{describe, read_backup};
 
 /// The arguments of `menagerie backup`.
 #[derive(Debug, clap::Args)]
@@ -33,12 +28,8 @@ pub struct BackupOptions {
     /// URL of any member's HTTP port
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
     server: Uri,
-    /// File containing the super user's user:password
-    #[arg(long, value_name = "FILE")]
-    auth_file: Option<PathBuf>,
-    /// Java client properties file with the zookeeper.ssl.* settings, for https
-    #[arg(long, value_name = "FILE")]
-    client_configuration: Option<PathBuf>,
+    #[command(flatten)]
+    http: HttpOptions,
     /// Give up if the server sends nothing for this long
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,
@@ -66,42 +57,19 @@ pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommand
         }
     }
     file.as_file().sync_all().map_err(BackupCommandError::file(path))?;
-    let backup = Backup::read(&RealDisk, file.path(), MAX_ENTRY_BYTES, fastrand::u64(..), options.allow_fuzzy)?;
+    let backup = read_backup(file.path(), options.allow_fuzzy).await?;
     file.persist(path).map_err(|failed| BackupCommandError::file(path)(failed.error))?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(BackupCommandError::file(dir))?;
     Ok(format!("{}: {}", path.display(), describe(&backup)))
 }
 
 async fn request_snapshot(options: &BackupOptions) -> Result<Incoming, BackupCommandError> {
-    let tls = options.client_configuration.as_deref();
-    let response = http::get(&options.server, "snapshot", authorization(options)?, tls).await?;
+    let (response, _) = options.http.request(&options.server, "snapshot", None).await?;
     // ZooKeeper also returns 200 when it refuses the request, so check for the `last_zxid` header as well.
     if response.status().is_success() && response.headers().contains_key("last_zxid") {
         return Ok(response.into_body());
     }
     let status = response.status();
-    Err(BackupCommandError::Refused {
-        status,
-        reason: error_message(response).await.unwrap_or_else(|| "no snapshot in the response".to_owned()),
-    })
-}
-
-async fn error_message(response: Response<Incoming>) -> Option<String> {
-    let body = Limited::new(response.into_body(), 64 << 10).collect().await.ok()?.to_bytes();
-    Some(serde_json::from_slice::<serde_json::Value>(&body).ok()?.get("error")?.as_str()?.to_owned())
-}
-
-fn authorization(options: &BackupOptions) -> Result<Option<HeaderValue>, BackupCommandError> {
-    let credentials = match &options.auth_file {
-        Some(file) => Some(fs::read_to_string(file).map_err(BackupCommandError::file(file))?),
-        None => std::env::var("MENAGERIE_AUTH").ok(),
-    };
-    let Some(credentials) = credentials else {
-        return Ok(options.client_configuration.as_ref().map(|_| HeaderValue::from_static("x509")));
-    };
-    let value = HeaderValue::try_from(format!("digest {}", credentials.trim_end_matches(['\r', '\n']))).ok();
-    value
-        .filter(|_| credentials.contains(':'))
-        .map(Some)
-        .ok_or(BackupCommandError::Usage("the credentials must be a single line of the form user:password"))
+    let reason = http::json(response).await["error"].as_str().unwrap_or("no snapshot in the response").to_owned();
+    Err(BackupCommandError::Refused { url: options.server.to_string(), status, reason })
 }

@@ -18,12 +18,23 @@ pub(super) enum BackupCommandError {
     #[error("no answer from {url}: {source}. Is that the server's HTTP port (admin.serverAddress, admin.serverPort)?")]
     Unreachable { url: String, source: io::Error },
     #[error(
-        "the server responded with {status}: {reason}{}",
+        "{url} responded with {status}: {reason}{}",
         if *status == 401 { ". Pass --auth-file or set MENAGERIE_AUTH" } else { "" }
     )]
-    Refused { status: hyper::StatusCode, reason: String },
+    Refused { url: String, status: hyper::StatusCode, reason: String },
     #[error("the download was interrupted: {0}. No file was saved")]
     DownloadInterrupted(io::Error),
+    #[error("interrupted; nothing was changed")]
+    Interrupted,
+    #[error("{0}. Nothing was changed")]
+    WrongServers(String),
+    #[error(
+        "the restore is incomplete: {0}. Members with different data refuse to follow each other, and the old data is \
+         kept. Fix the cause and run this command again"
+    )]
+    PartlyRestored(Box<BackupCommandError>),
+    #[error("the backup was restored, but {0} is not serving yet. Check its log")]
+    NotServing(String),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error(

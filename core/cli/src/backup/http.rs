@@ -1,31 +1,87 @@
-//! A minimal client for a single HTTP or HTTPS GET request.
+//! A minimal client for the admin commands, over HTTP or HTTPS. Each request uses its own connection.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
-use hyper::{Request, Response, Uri};
+use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::error::BackupCommandError;
 
-/// Sends a GET request for the admin command `command`. `url` is the server's base URL; if it has no path, `/commands`
-/// is used.
-pub(super) async fn get(
+/// Maximum size of a JSON response, in bytes.
+const MAX_JSON_BYTES: usize = 1 << 20;
+
+/// The arguments that say how to log in to the HTTP port.
+#[derive(Debug, clap::Args)]
+pub(super) struct HttpOptions {
+    /// File containing the super user's user:password
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
+    /// Java client properties file with the zookeeper.ssl.* settings, for https
+    #[arg(long, value_name = "FILE")]
+    client_configuration: Option<PathBuf>,
+}
+
+/// A handle that keeps a connection open after its response has been read.
+pub(super) type OpenConnection = SendRequest<Full<Bytes>>;
+
+impl HttpOptions {
+    /// Runs the admin command `command`: with POST if there is a `body`, and otherwise with GET. `url` is the server's
+    /// base URL; if it has no path, `/commands` is used.
+    pub(super) async fn request(
+        &self,
+        url: &Uri,
+        command: &str,
+        body: Option<Bytes>,
+    ) -> Result<(Response<Incoming>, OpenConnection), BackupCommandError> {
+        request(url, command, body, self.authorization()?, self.client_configuration.as_deref()).await
+    }
+
+    fn authorization(&self) -> Result<Option<HeaderValue>, BackupCommandError> {
+        let credentials = match &self.auth_file {
+            Some(file) => Some(fs::read_to_string(file).map_err(BackupCommandError::file(file))?),
+            None => std::env::var("MENAGERIE_AUTH").ok(),
+        };
+        let Some(credentials) = credentials else {
+            return Ok(self.client_configuration.as_ref().map(|_| HeaderValue::from_static("x509")));
+        };
+        let value = HeaderValue::try_from(format!("digest {}", credentials.trim_end_matches(['\r', '\n']))).ok();
+        value
+            .filter(|_| credentials.contains(':'))
+            .map(Some)
+            .ok_or(BackupCommandError::Usage("the credentials must be a single line of the form user:password"))
+    }
+}
+
+/// Reads the response body as JSON. Returns null if it cannot be read or parsed.
+pub(super) async fn json(response: Response<Incoming>) -> Value {
+    let body = Limited::new(response.into_body(), MAX_JSON_BYTES).collect().await;
+    body.ok().and_then(|body| serde_json::from_slice(&body.to_bytes()).ok()).unwrap_or_default()
+}
+
+async fn request(
     url: &Uri,
     command: &str,
+    body: Option<Bytes>,
     authorization: Option<HeaderValue>,
     tls: Option<&Path>,
-) -> Result<Response<Incoming>, BackupCommandError> {
+) -> Result<(Response<Incoming>, OpenConnection), BackupCommandError> {
     const INVALID_URL: BackupCommandError =
         BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
     let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
     let commands = Some(url.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/commands");
-    let request = Request::get(format!("{commands}/{command}")).header(HOST, authority.as_str());
-    let mut request = request.body(String::new()).map_err(|_| INVALID_URL)?;
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    let request =
+        Request::builder().method(method).uri(format!("{commands}/{command}")).header(HOST, authority.as_str());
+    let mut request = request.body(Full::new(body.unwrap_or_default())).map_err(|_| INVALID_URL)?;
     request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
     let host = authority.host().trim_matches(['[', ']']);
     let connect = |default_port| TcpStream::connect((host, authority.port_u16().unwrap_or(default_port)));
@@ -49,13 +105,13 @@ pub(super) async fn get(
     response.map_err(|source| BackupCommandError::Unreachable { url: url.to_string(), source })
 }
 
-async fn send<S>(stream: S, request: Request<String>) -> io::Result<Response<Incoming>>
+async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, OpenConnection)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let opened = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = opened.map_err(io::Error::other)?;
-    // The connection task ends with the response. Connection errors surface through the response.
+    // The connection task ends with the response and the sender. Connection errors surface through the response.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(io::Error::other)
+    Ok((sender.send_request(request).await.map_err(io::Error::other)?, sender))
 }

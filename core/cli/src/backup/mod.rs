@@ -1,36 +1,73 @@
-//! `menagerie backup` saves a running server's data to a file; `menagerie restore` creates a data directory from that
-//! file.
+//! `menagerie backup` saves a running server's data to a file. `menagerie restore` replaces the data of running servers
+//! with that file, or creates a data directory from it.
 #![allow(clippy::disallowed_methods, reason = "these commands access files named on the command line")]
 
 mod download;
 mod error;
 mod http;
 mod restore;
+mod upload;
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::path::Path;
 
 use error::BackupCommandError;
-use menagerie_core::storage::Backup;
+use menagerie_core::storage::{Backup, RealDisk};
+
+use crate::signals::SignalReceiver;
 
 pub use download::BackupOptions;
 pub use restore::RestoreCommandOptions;
 
-/// Runs `menagerie backup` and returns its exit code. Dropping the future leaves no partial file behind.
+/// Entry size limit when verifying a backup without a `zoo.cfg`. The server's `jute.maxbuffer` is unknown, so this
+/// exceeds any practical value.
+const MAX_ENTRY_BYTES: usize = 1 << 30;
+
+/// Runs `menagerie backup` and returns its exit code. A signal, or dropping the future, leaves no partial file behind.
 pub async fn run_backup(options: BackupOptions) -> u8 {
-    report(download::run(&options).await)
+    // Without handlers, a signal ends the process, which is still safe for the target file.
+    let mut signals = SignalReceiver::install().unwrap_or_default();
+    report(tokio::select! {
+        outcome = download::run(&options) => outcome,
+        _ = signals.recv() => Err(BackupCommandError::Interrupted),
+    })
 }
 
 /// Runs `menagerie restore` and returns its exit code. `jvm_flags` are the flags that the server is started with.
-/// Blocks the calling thread.
-pub fn run_restore(options: &RestoreCommandOptions, jvm_flags: &str) -> u8 {
-    report(restore::run(options, jvm_flags))
+/// Blocks the calling thread while it restores a data directory.
+pub async fn run_restore(options: &RestoreCommandOptions, jvm_flags: &str) -> u8 {
+    report(match &options.config {
+        Some(config) => restore::run(options, config, jvm_flags),
+        None => upload::run(&options.file, &options.history, &options.upload).await,
+    })
+}
+
+/// Reads and verifies a backup on another thread, so that the caller can react to signals meanwhile.
+async fn read_backup(file: &Path, allow_fuzzy: bool) -> Result<Backup, BackupCommandError> {
+    let path = file.to_owned();
+    let read = move || Backup::read(&RealDisk, &path, MAX_ENTRY_BYTES, fastrand::u64(..), allow_fuzzy);
+    Ok(tokio::task::spawn_blocking(read).await.map_err(io::Error::other).map_err(BackupCommandError::file(file))??)
+}
+
+/// The arguments of `menagerie restore` that determine the restored history.
+#[derive(Debug, clap::Args)]
+struct HistoryOptions {
+    /// Drop all sessions and ephemeral znodes, so that every client sees its session expire
+    #[arg(long)]
+    without_ephemerals: bool,
+    /// Start N epochs after the backup; N must exceed the number of elections since, so that no zxid repeats
+    #[arg(long, value_name = "N", default_value_t = menagerie_core::storage::RestoreOptions::default().epochs_ahead)]
+    epochs_ahead: u32,
+    /// Accept a fuzzy snapshot, which may contain partly applied transactions
+    #[arg(long)]
+    allow_fuzzy: bool,
 }
 
 fn report(outcome: Result<String, BackupCommandError>) -> u8 {
     // A failure to print the result must not change the exit code.
     let _ = match &outcome {
-        Ok(text) => writeln!(std::io::stdout(), "{text}"),
-        Err(failure) => writeln!(std::io::stderr(), "error: {failure}"),
+        Ok(text) => writeln!(io::stdout(), "{text}"),
+        Err(failure) => writeln!(io::stderr(), "error: {failure}"),
     };
     outcome.map_or_else(|failure| failure.exit_code(), |_| 0)
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use menagerie_core::server::{ServerConfig, version_dir};
 use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 
-use super::describe;
 use super::error::BackupCommandError;
+use super::upload::UploadOptions;
+use super::{HistoryOptions, describe};
 
 /// A member that does not accept a connection within this time is considered stopped.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -16,35 +17,37 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The arguments of `menagerie restore`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run this on every member, with the same file and options, as the server's user. Then start the \
-                  members.\n\nExit codes: 0 restored, 1 refused or failed, 2 bad arguments or configuration."
+    after_help = "With --server, restores a running ensemble: list every member. This requires the super user: pass \
+                  user:password in --auth-file or MENAGERIE_AUTH, or use a client certificate.\n\nWith zoo.cfg, \
+                  restores the empty data directory of a stopped server. Run it on every member, with the same file \
+                  and options, as the server's user. Then start the members.\n\nExit codes: 0 restored, 1 refused or \
+                  failed, 2 bad arguments or configuration."
 )]
 pub struct RestoreCommandOptions {
     /// Backup file written by `menagerie backup` or /commands/snapshot
-    file: PathBuf,
-    /// Configuration file of the server to restore
-    #[arg(value_name = "zoo.cfg")]
-    config: String,
-    /// Drop all sessions and ephemeral znodes, so that every client sees its session expire
-    #[arg(long)]
-    without_ephemerals: bool,
-    /// Start N epochs after the backup; N must exceed the number of elections since, so that no zxid repeats
-    #[arg(long, value_name = "N", default_value_t = storage::RestoreOptions::default().epochs_ahead)]
-    epochs_ahead: u32,
-    /// Accept a fuzzy snapshot, which may contain partly applied transactions
-    #[arg(long)]
-    allow_fuzzy: bool,
+    pub(super) file: PathBuf,
+    /// Configuration file of the stopped server to restore
+    #[arg(value_name = "zoo.cfg", required_unless_present = "server", conflicts_with = "server")]
+    pub(super) config: Option<String>,
+    #[command(flatten)]
+    pub(super) upload: UploadOptions,
+    #[command(flatten)]
+    pub(super) history: HistoryOptions,
     /// Proceed although other members are running; use only if they were restored from the same file
-    #[arg(long)]
+    #[arg(long, conflicts_with = "server")]
     ignore_running_members: bool,
 }
 
-pub(super) fn run(options: &RestoreCommandOptions, jvm_flags: &str) -> Result<String, BackupCommandError> {
-    let config = ServerConfig::from_args_and_flags(std::slice::from_ref(&options.config), jvm_flags)?;
+pub(super) fn run(
+    options: &RestoreCommandOptions,
+    config: &str,
+    jvm_flags: &str,
+) -> Result<String, BackupCommandError> {
+    let config = ServerConfig::from_args_and_flags(&[config.to_owned()], jvm_flags)?;
+    let HistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
-    let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, options.allow_fuzzy)?;
+    let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);
-    let RestoreCommandOptions { without_ephemerals, epochs_ahead, .. } = *options;
     backup.start_new_history(storage::RestoreOptions { without_ephemerals, epochs_ahead })?;
 
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
@@ -64,6 +67,8 @@ pub(super) fn run(options: &RestoreCommandOptions, jvm_flags: &str) -> Result<St
     if !options.ignore_running_members {
         ensure_members_stopped(&config)?;
     }
+    // The directory has no history that anyone relies on, so it is purged by default, like a new server's.
+    storage::write_autopurge_marker(&RealDisk, &config.data_dir)?;
     storage::commit_restore(&RealDisk, &snap_dir, &backup)?;
     storage::finish_restore(&RealDisk, &snap_dir, &log_dir)?;
     Ok(format!("{}: {original_summary}\n{}: {}", options.file.display(), snap_dir.display(), describe(&backup)))

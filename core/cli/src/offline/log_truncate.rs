@@ -7,7 +7,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::disk::WritableFile;
-use menagerie_core::storage::{Disk, Error, LogIterator, LogReader, RealDisk, base_snapshot, lock, log_files};
+use menagerie_core::storage::{
+    Disk, Error, LogIterator, LogReader, RealDisk, base_snapshot, forget_history, lock, log_files,
+};
 use menagerie_core::wire::Zxid;
 
 use super::chunks::NonZeroChunkReader;
@@ -55,6 +57,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     print_plan(tool.out, &plan, backup.as_deref(), options.dry_run)?;
     if !options.dry_run {
         tool.out.flush()?;
+        forget_history(&RealDisk, &snap_dir)?;
         execute(&plan, backup.as_deref())?;
         writeln!(tool.out, "the last transaction is now {}", options.to)?;
     }

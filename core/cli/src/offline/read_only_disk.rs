@@ -49,6 +49,10 @@ impl Disk for ReadOnlyDisk {
         read_only_error()
     }
 
+    fn sync_file(&self, _path: &Path) -> io::Result<()> {
+        read_only_error()
+    }
+
     fn sync_dir(&self, _dir: &Path) -> io::Result<()> {
         read_only_error()
     }

@@ -188,6 +188,11 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         ErrorCode::ReconfigDisabled => {
             return Some("the servers need reconfigEnabled=true in their zoo.cfg".to_owned());
         }
+        ErrorCode::QuotaExceeded => {
+            return Some(
+                "a hard quota (`listquota`) or the server's dataSizeLimitInKb is reached; delete data".to_owned(),
+            );
+        }
         ErrorCode::NewConfigNoQuorum => {
             return Some("start the new servers first, and wait until they have synced with the leader".to_owned());
         }

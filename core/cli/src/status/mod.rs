@@ -6,7 +6,7 @@ mod options;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use menagerie_core::server::DISK_FULL_NOTICE;
+use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE};
 use menagerie_core::wire::HostPort;
 use tokio::time::{Instant, sleep};
 
@@ -68,10 +68,13 @@ async fn query_servers(
 }
 
 fn check_serving(answer: &str) -> Result<(), String> {
+    if let Some(reason) = answer.lines().find_map(|line| line.strip_prefix(DAMAGE_NOTICE_PREFIX)) {
+        return Err(format!("running, but not serving: {reason}"));
+    }
     match mode(answer) {
         Some(_) => Ok(()),
         None if answer.contains("not currently serving") => {
-            Err("running, but without a leader; is a majority of the members up, and can they reach each other?"
+            Err("running, but without a leader; is a majority of the members up and reachable? If so, see its log"
                 .to_owned())
         }
         None => {

@@ -1,6 +1,8 @@
 //! Tests that drive a `Replica` directly through its inputs and outputs, without disk or network.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod data_limit;
+mod digests;
 mod ensemble;
 mod nulls;
 mod read_only;

@@ -44,12 +44,13 @@ fn readiness(context: &ServerContext) -> Vec<HealthCheckResult> {
     let mut checks = liveness(context);
     let serving = match context.mode() {
         _ if context.is_restored() => Err("a backup was restored, and the server is about to restart"),
-        None => Err("this member has no leader, or is still catching up with it"),
+        None => Err("this member has no leader, or is catching up with it"),
         Some("read-only") => Err("this member has no leader, and serves only read-only clients"),
         Some("leader") if !context.config.quorum.leader_serves => Err("this member is the leader, and leaderServes=no"),
         Some(_) => Ok(()),
     };
     checks.push(("serving", serving.map_err(str::to_owned)));
+    checks.push(("data", context.damage_explanation().map_or(Ok(()), Err)));
     let is_full = context.metrics.disk_is_full.load(Ordering::Relaxed);
     checks.push((
         "disk-space",

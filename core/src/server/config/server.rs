@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::sasl::SaslConfig;
 use super::{
@@ -82,9 +83,17 @@ pub struct ServerConfig {
     /// `minFreeDiskInKb`, in KiB: writes block if they would leave less free space in `data_dir` or `data_log_dir`. 0
     /// disables the check. `None` means 64 MiB or 5% of the file system, whichever is smaller.
     pub min_free_disk_kb: Option<u64>,
+    /// `dataSizeLimitInKb`, in KiB: writes that would grow the total size of all paths and data beyond it fail with
+    /// `QUOTAEXCEEDED`. The leader's setting applies. `None` means no limit.
+    pub data_size_limit_kb: Option<u64>,
+    /// `scrub.interval`: the time between two verifications of the logs and the newest snapshot, or `None` for never.
+    /// `zoo.cfg` gives it in hours, or with a unit such as `30m`.
+    pub scrub_interval: Option<Duration>,
+    /// `scrub.rateInKb`, in KiB per second: the maximum rate at which a verification reads.
+    pub scrub_rate_kb: u32,
     /// `4lw.commands.whitelist`: the enabled four-letter words.
     pub four_letter_words: FourLetterWhitelist,
-    /// `digest.enabled`: include tree digests in transactions and snapshots.
+    /// `digest.enabled`: include tree digests in transactions and snapshots, and compare the members' trees.
     pub digest_enabled: bool,
     /// `DigestAuthenticationProvider.*`, `skipACL`, `enforce.auth.*`: authentication and ACL settings.
     pub auth: AuthConfig,
@@ -168,6 +177,9 @@ impl Default for ServerConfig {
             autopurge_snap_retain_count: 3,
             autopurge_purge_interval: PurgeInterval::Default,
             min_free_disk_kb: None,
+            data_size_limit_kb: None,
+            scrub_interval: Some(Duration::from_hours(1)),
+            scrub_rate_kb: 8192,
             four_letter_words: FourLetterWhitelist::default(),
             digest_enabled: true,
             auth: AuthConfig::default(),

@@ -2,6 +2,7 @@
 
 pub(crate) mod client_tls;
 pub(crate) mod connection_stats;
+pub(crate) mod damage;
 pub(crate) mod outbox;
 pub(crate) mod registry;
 pub(crate) mod socket;
@@ -64,6 +65,9 @@ pub(crate) struct ServerContext {
     pub(super) snapshotter: Arc<Snapshotter>,
     /// Whether a restored backup is staged on disk to replace the state at the next start.
     pub(super) restored: AtomicBool,
+    pub(super) damage: watch::Receiver<damage::DamageStatus>,
+    /// Whether the server stops in order to recover again: its files are damaged, or the operator has accepted a loss.
+    pub(super) restarts_after_damage: Arc<AtomicBool>,
 }
 
 impl ServerContext {
@@ -77,6 +81,11 @@ impl ServerContext {
         self.restored.load(Ordering::Acquire)
     }
 
+    /// Returns why this member has no leader, if the reason is that it or other members may have lost data.
+    pub(super) fn damage_explanation(&self) -> Option<String> {
+        self.damage.borrow().explanation.clone()
+    }
+
     pub(super) fn is_read_only(&self) -> bool {
         self.read_only.load(Ordering::Relaxed)
     }
@@ -88,6 +97,7 @@ impl ServerContext {
         }
         match *self.roles.borrow() {
             ZabRole::Looking => self.is_read_only().then_some("read-only"),
+            _ if !self.shared.is_fresh(self.clock.monotonic_ms()) => None,
             ZabRole::Leading { .. } => Some("leader"),
             ZabRole::Following { .. } => Some("follower"),
             ZabRole::Observing { .. } => Some("observer"),

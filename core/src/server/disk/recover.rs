@@ -4,11 +4,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::commits::CommitRecorder;
 use super::purge::{self, PurgeSchedule};
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
-use crate::storage::{self, DirLock, DurableStore, RecoverOptions, StoreOptions, TxnLogOptions};
+use crate::storage::{
+    self, DirLock, DurableStore, LocalHistory, RecoverOptions, StartOptions, StartedStorage, StoreOptions,
+    TxnLogOptions,
+};
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
 
 /// The state recovered from disk at startup.
@@ -20,21 +24,22 @@ pub(crate) struct RecoveredState {
     pub(crate) needs_snapshot: bool,
     /// The epochs and recent log for Zab. `None` for a standalone server.
     pub(crate) history: Option<zab::RecoveredZabState>,
+    /// Why the member may have lost data, if it has.
+    pub(crate) loss: Option<String>,
     /// Exclusive locks on the data directories.
     pub(crate) locks: Vec<DirLock>,
     pub(crate) store: DurableStore,
     pub(crate) purge: Option<PurgeSchedule>,
+    pub(crate) commits: CommitRecorder,
 }
 
 /// Loads the snapshots and logs. If `member` is set, also loads the epochs and the log tail. Blocks on file I/O.
 ///
 /// # Errors
-/// Fails if the data directories are missing, locked, unreadable or corrupt.
+/// Fails if the data directories are missing, locked or unreadable, or if a standalone server's files are damaged.
 pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
     try_to_recover(config, member).map_err(|error| match error {
-        ServerError::Storage(error) if error.is_corruption() || error.needs_snapshot() => {
-            ServerError::Damaged { error, is_member: member.is_some() }
-        }
+        ServerError::Storage(error) if error.is_damage() => ServerError::Damaged { error },
         other => other,
     })
 }
@@ -53,52 +58,56 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         locks.push(storage::lock(disk().as_ref(), &log_dir)?);
     }
     if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {
-        tracing::info!(%zxid, "a backup was restored; the old snapshots and logs are in before-restore.{:x}", zxid.0);
+        let name = format!("before-restore.{:x}", zxid.0);
+        let (snapshots, logs) = (snapshot_dir.join(&name), log_dir.join(&name));
+        tracing::warn!(
+            %zxid,
+            snapshots = %snapshots.display(),
+            logs = %logs.display(),
+            "a backup was restored; the old files were moved aside and stay until you delete them"
+        );
     }
-    let may_be_empty = config.db_autocreate || storage::has_initialize_marker(disk().as_ref(), &directories(config))?;
-    let options = recover_options(config);
-    let recovered = storage::recover(&disk(), &snapshot_dir, &log_dir, &options)?;
-    if recovered.report.has_warnings() {
+    let options = start_options(config, member.is_some())?;
+    let StartedStorage { data: recovered, history, store } =
+        storage::start(&disk(), &snapshot_dir, &log_dir, &options)?;
+    let loss = if let LocalHistory::Lost { reason, .. } = &history { Some(reason.clone()) } else { None };
+    if let Some(reason) = &loss {
+        tracing::warn!(%reason, "this member may have lost data; it will not serve or vote until it has synced with a leader");
+    } else if recovered.report.has_warnings() {
         tracing::warn!("{}", recovered.report);
     } else {
         tracing::info!("{}", recovered.report);
     }
-    let lost = recovered.report.is_fresh() && !may_be_empty;
-    if lost && member.is_none() {
+    if member.is_none() && recovered.report.is_fresh() && !options.autocreate && !options.is_declared_new {
         return Err(ServerError::NoDatabase { data_dir: config.data_dir.clone() });
     }
-    if recovered.report.is_fresh() && member.is_some() {
-        storage::set_history_lost(disk().as_ref(), &snapshot_dir, lost)?;
-    }
     let mut tree = recovered.tree;
-    let history = match member {
-        Some(member) => Some(history(&options, member, &snapshot_dir, &log_dir, tree.last_zxid())?),
-        None => None,
-    };
+    let mut history = member.map(|member| zab_state(config, member, &history, tree.last_zxid())).transpose()?;
+    let commits = CommitRecorder::recover(&snapshot_dir, tree.last_zxid(), history.as_mut())?;
     // Neither ZooKeeper nor Menagerie starts from logs without a snapshot, so write one. Skip it after data loss,
     // because an empty snapshot would hide the loss.
-    let mut needs_snapshot = recovered.report.snapshot.is_none() && !lost;
+    let mut needs_snapshot = recovered.report.snapshot.is_none() && loss.is_none();
     if member.is_none() {
         // No transaction records the removal, so without a snapshot the orphans would return on the next start.
         needs_snapshot |= remove_orphans(&mut tree, &recovered.sessions);
     }
-    let log = TxnLogOptions {
-        pre_alloc_bytes: u64::from(config.pre_alloc_kb) * 1024,
-        force_sync: config.force_sync,
-        max_entry_bytes: options.max_entry_bytes,
-    };
-    let store = DurableStore::open(disk(), snapshot_dir, log_dir, StoreOptions { log, recover: options });
     let txns_replayed = recovered.report.txns_replayed;
-    let purge = purge::schedule(config, recovered.report.is_fresh());
+    // A damaged member starts with an empty tree, but its directory is new only if it has no files.
+    let is_new = recovered.report.is_fresh()
+        && storage::snapshot_files(disk().as_ref(), &snapshot_dir)?.is_empty()
+        && storage::log_files(disk().as_ref(), &log_dir)?.is_empty();
+    let purge = purge::schedule(config, is_new);
     Ok(RecoveredState {
         tree,
         sessions: recovered.sessions,
         txns_replayed,
         needs_snapshot,
         history,
+        loss,
         locks,
         store,
         purge,
+        commits,
     })
 }
 
@@ -111,28 +120,36 @@ pub(crate) fn recover_options(config: &ServerConfig) -> RecoverOptions {
     }
 }
 
-/// Loads this member's accepted and current epochs and the tail of its log.
-fn history(
-    options: &RecoverOptions,
+fn start_options(config: &ServerConfig, is_member: bool) -> Result<StartOptions, ServerError> {
+    let log = TxnLogOptions {
+        pre_alloc_bytes: u64::from(config.pre_alloc_kb) * 1024,
+        force_sync: config.force_sync,
+        max_entry_bytes: config.max_entry_bytes(),
+    };
+    Ok(StartOptions {
+        is_member,
+        autocreate: config.db_autocreate,
+        is_declared_new: storage::has_initialize_marker(disk().as_ref(), &directories(config))?,
+        store: StoreOptions { log, recover: recover_options(config) },
+    })
+}
+
+/// Returns the epochs for `history`, and the tail of the log that ends at `last`.
+fn zab_state(
+    config: &ServerConfig,
     member: &zab::ZabConfig,
-    snapshot_dir: &Path,
-    log_dir: &Path,
+    history: &LocalHistory,
     last: crate::wire::Zxid,
 ) -> Result<zab::RecoveredZabState, ServerError> {
-    let epochs = storage::read_epochs(disk().as_ref(), snapshot_dir, last)?;
-    let epochs = if let Some(current) = epochs.current {
-        Epochs::new(epochs.accepted, current)?
-    } else {
-        tracing::warn!(
-            "this member may have lost its data: it will not vote until it has synced with a leader, which needs a \
-             quorum of the other members. If the whole ensemble is new, create the file initialize in each \
-             member's dataDir and restart"
-        );
-        Epochs::without_history(epochs.accepted)
+    let epochs = match *history {
+        LocalHistory::Intact { accepted, current } => Epochs::new(accepted, current)?,
+        LocalHistory::Unconfirmed => Epochs::unconfirmed(),
+        LocalHistory::Lost { accepted, current, .. } => Epochs::new(accepted, current)?.with_history_lost(),
     };
+    let (snapshot_dir, log_dir) = (&version_dir(&config.data_dir), &version_dir(&config.data_log_dir));
     let (entries, bytes) = (member.window_entries, member.window_bytes);
     let recent =
-        storage::recent_entries(&disk(), snapshot_dir, log_dir, last, entries, bytes, options.max_entry_bytes)?;
+        storage::recent_entries(&disk(), snapshot_dir, log_dir, last, entries, bytes, config.max_entry_bytes())?;
     let entries = recent.entries.into_iter().map(|(zxid, payload)| LogEntry { zxid, payload }).collect();
     let log = RecentLog::new(recent.before, entries, member.window_entries, member.window_bytes);
     // If there is no snapshot yet, one of the recovered state is about to be written.

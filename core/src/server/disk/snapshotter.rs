@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::purge::PurgeSchedule;
-use crate::replica::SharedReplicaState;
+use crate::replica::{SharedReplicaState, TreeStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::telemetry::metrics::ServerMetrics;
@@ -29,8 +29,8 @@ pub(crate) struct Snapshotter {
     busy: AtomicBool,
     /// Number of pending state reloads. No snapshot starts while this is nonzero.
     pending_reloads: AtomicUsize,
-    /// Held while files are purged, truncated or replaced.
-    files: Mutex<()>,
+    /// Held while files are purged, truncated or replaced, and counts how often that has happened.
+    files: Mutex<u64>,
     writing: Mutex<Option<JoinHandle<()>>>,
     log: Mutex<LogProgress>,
     log_changed: Condvar,
@@ -47,6 +47,8 @@ struct LogProgress {
     /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
     /// log.
     is_awaited: bool,
+    /// Whether the snapshot is written and only waits for the log to catch up with it.
+    is_snapshot_waiting: bool,
 }
 
 impl Snapshotter {
@@ -56,7 +58,8 @@ impl Snapshotter {
         shared: Arc<SharedReplicaState>,
         metrics: Arc<ServerMetrics>,
     ) -> Self {
-        let log = Mutex::new(LogProgress { last: shared.tree().last_zxid(), is_awaited: false });
+        let log =
+            Mutex::new(LogProgress { last: shared.tree().last_zxid(), is_awaited: false, is_snapshot_waiting: false });
         Snapshotter {
             shared,
             metrics,
@@ -72,7 +75,7 @@ impl Snapshotter {
             purge,
             busy: AtomicBool::new(false),
             pending_reloads: AtomicUsize::new(0),
-            files: Mutex::new(()),
+            files: Mutex::new(0),
             writing: Mutex::new(None),
             log,
             log_changed: Condvar::new(),
@@ -83,7 +86,12 @@ impl Snapshotter {
 
     /// Starts a background snapshot, unless one is already in progress or a state reload is pending.
     pub(crate) fn start(self: &Arc<Self>) {
-        if self.pending_reloads.load(Ordering::Acquire) > 0 {
+        self.start_job(|snapshotter| log_outcome(snapshotter.write_paced()));
+    }
+
+    /// Like [`Snapshotter::start`], but runs `job` on the snapshot thread.
+    pub(super) fn start_job(self: &Arc<Self>, job: impl FnOnce(&Snapshotter) + Send + 'static) {
+        if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() == TreeStatus::Fuzzy {
             tracing::info!("skipping snapshot: state reload in progress");
             return;
         }
@@ -93,15 +101,7 @@ impl Snapshotter {
             return;
         }
         let busy = SnapshotBusyGuard(Arc::clone(self));
-        let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || {
-            match busy.0.write_paced() {
-                Ok(()) => {}
-                Err(error @ storage::Error::TreeReplaced) => tracing::info!(%error, "snapshot abandoned"),
-                Err(error) => {
-                    tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact");
-                }
-            }
-        });
+        let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || job(&busy.0));
         match spawned {
             Ok(thread) => *lock(&self.writing) = Some(thread),
             Err(error) => tracing::error!(%error, "cannot start the snapshot thread"),
@@ -125,11 +125,46 @@ impl Snapshotter {
         self.log_changed.notify_all();
     }
 
+    /// Returns the last zxid that is durable in the transaction log.
+    pub(super) fn durable(&self) -> Zxid {
+        lock(&self.log).last
+    }
+
+    /// Returns the last zxid that is both durable and known to be committed.
+    pub(super) fn durable_committed(&self) -> Zxid {
+        self.shared.committed().min(self.durable())
+    }
+
+    /// Returns whether a snapshot cannot finish until more of the log is written.
+    pub(super) fn is_waiting_for_log(&self) -> bool {
+        lock(&self.log).is_snapshot_waiting
+    }
+
+    /// Returns whether the snapshot thread is running.
+    pub(super) fn is_busy(&self) -> bool {
+        self.busy.load(Ordering::Acquire)
+    }
+
+    /// Returns the number of snapshots that a purge keeps, or `None` if purging is off.
+    pub(super) fn retained_snapshots(&self) -> Option<usize> {
+        self.purge.map(|_| self.retain)
+    }
+
+    /// Runs `work` while no other thread purges, truncates or replaces files.
+    pub(super) fn with_files<T>(&self, work: impl FnOnce() -> T) -> T {
+        let mut version = lock(&self.files);
+        *version += 1;
+        work()
+    }
+
     /// Waits until `zxid` is durable. Returns `false` early if a thread is waiting for the snapshot, since waiting for
     /// the disk thread could then deadlock.
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
         let waits = |log: &mut LogProgress| log.last < zxid && !log.is_awaited;
-        let log = self.log_changed.wait_while(lock(&self.log), waits).unwrap_or_else(PoisonError::into_inner);
+        let mut log = lock(&self.log);
+        log.is_snapshot_waiting = true;
+        log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);
+        log.is_snapshot_waiting = false;
         log.last >= zxid
     }
 
@@ -143,8 +178,18 @@ impl Snapshotter {
     /// aborted. Must be called from the thread that starts snapshots, so that none starts meanwhile.
     pub(crate) fn with_exclusive_files<T>(&self, work: impl FnOnce() -> T) -> T {
         self.join();
-        let _files = lock(&self.files);
-        work()
+        self.with_files(work)
+    }
+
+    /// Returns a number that changes whenever files are purged, truncated or replaced. Waits for such a change to end.
+    pub(crate) fn files_version(&self) -> u64 {
+        *lock(&self.files)
+    }
+
+    /// Runs `work`, which may remove old files, unless [`Snapshotter::files_version`] has changed from `version`.
+    pub(crate) fn if_files_unchanged<T>(&self, version: u64, work: impl FnOnce() -> T) -> Option<T> {
+        let current = lock(&self.files);
+        (*current == version).then(work)
     }
 
     /// Stops the purge thread, then blocks until any snapshot in progress has finished or aborted.
@@ -209,8 +254,10 @@ impl Snapshotter {
     /// Purges old snapshots and logs now, if purging is enabled.
     pub(crate) fn purge(&self) {
         if self.purge.is_some() {
-            let _files = lock(&self.files);
-            match storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, self.retain) {
+            let mut version = lock(&self.files);
+            let purged = storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, self.retain);
+            *version += u64::from(!purged.as_ref().is_ok_and(Vec::is_empty));
+            match purged {
                 Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
                 Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
             }
@@ -233,6 +280,17 @@ impl Snapshotter {
         };
         if let Err(error) = std::thread::Builder::new().name("menagerie-purge".to_owned()).spawn(purge) {
             tracing::error!(%error, "cannot start the purge thread");
+        }
+    }
+}
+
+/// Logs the outcome of a background snapshot.
+pub(super) fn log_outcome(outcome: Result<(), storage::Error>) {
+    match outcome {
+        Ok(()) => {}
+        Err(error @ storage::Error::TreeReplaced) => tracing::info!(%error, "snapshot abandoned"),
+        Err(error) => {
+            tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact")
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Monitors free space in the data directories, so that the disk thread waits for space instead of failing.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::server::config::ServerConfig;
@@ -13,37 +14,51 @@ use crate::storage;
 /// Default number of bytes to keep free. Capped at 5% of the file system.
 const DEFAULT_RESERVE: u64 = 64 << 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
-const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
+pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
 /// The disk thread's cached view of the free disk space.
 pub(crate) struct DiskSpaceMonitor {
-    snapshot_dir: PathBuf,
-    log_dir: PathBuf,
-    /// `minFreeDiskInKb`, in bytes.
-    reserve: Option<u64>,
+    pub(super) gauge: DiskSpaceGauge,
     /// Bytes that may be written before measuring again. Expires at `valid_until`.
     allowance: u64,
     valid_until: Instant,
     metrics: Arc<ServerMetrics>,
 }
 
+/// Measures the file systems of the data directories.
+#[derive(Clone)]
+pub(super) struct DiskSpaceGauge {
+    pub(super) snapshot_dir: PathBuf,
+    pub(super) log_dir: PathBuf,
+    /// `minFreeDiskInKb`, in bytes.
+    reserve: Option<u64>,
+    /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
+    pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
+}
+
 /// The free and reserved space of one file system, in bytes.
-struct FileSystemSpace<'a> {
-    directory: &'a Path,
-    free: u64,
-    reserve: u64,
+pub(super) struct FileSystemSpace<'a> {
+    pub(super) directory: &'a Path,
+    pub(super) free: u64,
+    pub(super) reserve: u64,
+    /// The reserve that would apply without `minFreeDiskInKb`. It scales with the size of small file systems.
+    pub(super) default_reserve: u64,
 }
 
 impl DiskSpaceMonitor {
     pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
-        DiskSpaceMonitor {
+        let gauge = DiskSpaceGauge {
             snapshot_dir: version_dir(&config.data_dir),
             log_dir: version_dir(&config.data_log_dir),
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
-            allowance: 0,
-            valid_until: Instant::now(),
-            metrics,
-        }
+            urgent_snapshot_bytes: Arc::default(),
+        };
+        DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics }
+    }
+
+    /// Returns whether `bytes` fit if the log may use most of the reserve.
+    pub(super) fn fits_in_reserve(&self, bytes: u64) -> bool {
+        self.gauge.measure(&self.gauge.log_dir).is_none_or(|log| log.free > bytes + log.default_reserve / 8)
     }
 
     /// Returns whether `bytes` may be written now. Calls `purge` before the first refusal, and logs each change between
@@ -60,16 +75,17 @@ impl DiskSpaceMonitor {
 
     /// Returns whether a snapshot as large as the previous one fits above the reserve. Calls `purge` before refusing.
     pub(crate) fn admit_snapshot(&self, purge: impl FnOnce()) -> bool {
-        let last = storage::snapshot_files(disk().as_ref(), &self.snapshot_dir).ok().and_then(|mut files| files.pop());
+        let snapshot_dir = &self.gauge.snapshot_dir;
+        let last = storage::snapshot_files(disk().as_ref(), snapshot_dir).ok().and_then(|mut files| files.pop());
         let bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
-        let fits = || self.measure(&self.snapshot_dir).is_none_or(|space| space.usable() > bytes);
+        let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
         if fits() {
             return true;
         }
         purge();
         let fits = fits();
         if !fits {
-            let directory = self.snapshot_dir.display();
+            let directory = snapshot_dir.display();
             tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot (no data is lost)");
         }
         fits
@@ -88,7 +104,7 @@ impl DiskSpaceMonitor {
         let is_full = allowance <= bytes;
         self.metrics.disk_is_full.store(is_full, Ordering::Relaxed);
         match fullest {
-            Some(FileSystemSpace { directory, free, reserve }) if is_full && !was_full => tracing::error!(
+            Some(FileSystemSpace { directory, free, reserve, .. }) if is_full && !was_full => tracing::error!(
                 directory = %directory.display(),
                 free_kb = free / 1024,
                 min_free_kb = reserve / 1024,
@@ -101,21 +117,37 @@ impl DiskSpaceMonitor {
     }
 
     fn fullest(&self) -> Option<FileSystemSpace<'_>> {
-        let directories = [&self.log_dir, &self.snapshot_dir].into_iter();
-        directories.filter_map(|directory| self.measure(directory)).min_by_key(FileSystemSpace::usable)
-    }
-
-    /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
-    fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
-        let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
-        let [free, size] = [stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize));
-        let reserve = self.reserve.unwrap_or(DEFAULT_RESERVE.min(size / 20));
-        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve })
+        let DiskSpaceGauge { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
+        let mut snapshots = self.gauge.measure(snapshot_dir);
+        if let (Some(space), expected @ 1..) = (&mut snapshots, urgent_snapshot_bytes.load(Ordering::Relaxed)) {
+            let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
+            space.free = space.free.saturating_sub(expected.saturating_sub(written));
+        }
+        self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(FileSystemSpace::usable)
     }
 }
 
+impl DiskSpaceGauge {
+    /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
+    pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
+        let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
+        let [free, size] = [stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize));
+        let default_reserve = DEFAULT_RESERVE.min(size / 20);
+        let reserve = self.reserve.unwrap_or(default_reserve);
+        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve, default_reserve })
+    }
+}
+
+/// Returns the disk space in bytes of each file in `directory` whose name starts with `prefix`. The preallocated part
+/// of a log takes no space.
+pub(super) fn file_sizes(directory: &Path, prefix: &str) -> impl Iterator<Item = u64> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let matching = entries.filter(move |entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    matching.filter_map(|entry| Some(entry.metadata().ok()?.blocks() * 512))
+}
+
 impl FileSystemSpace<'_> {
-    fn usable(&self) -> u64 {
+    pub(super) fn usable(&self) -> u64 {
         self.free.saturating_sub(self.reserve)
     }
 }
@@ -136,13 +168,13 @@ mod tests {
         assert!(!space.admit_snapshot(|| purges += 1));
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
 
-        space.reserve = Some(1);
+        space.gauge.reserve = Some(1);
         assert!(space.admit(1, || purges += 1) && space.admit_snapshot(|| purges += 1));
         assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
         assert_eq!(purges, 2);
 
         assert!(!space.admit(1 << 62, || ()), "larger than any disk");
-        space.reserve = Some(0);
+        space.gauge.reserve = Some(0);
         assert!(space.admit(1 << 62, || ()), "a reserve of 0 disables the check");
     }
 }

@@ -6,19 +6,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, TryRecvError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::commits::{CommitRecorder, RECORD_INTERVAL};
+use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::DiskSpaceMonitor;
-use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::tree::DataTree;
-use crate::storage::{DirLock, DurableStore, Error, ReceivedSnapshot, SnapshotAction, SnapshotTrigger};
+use crate::state::tree::{DataTree, Lineage};
+use crate::storage::{DirLock, DurableStore, Error, ReceivedSnapshot, Retention, SnapshotAction, SnapshotTrigger};
 use crate::wire::Zxid;
 use crate::zab::WriteSeq;
 
@@ -41,6 +43,8 @@ pub(crate) enum DiskTask {
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
+    /// Rolls the log for the scrub thread.
+    Checkpoint(Checkpoint),
 }
 
 /// Transaction log entries, in zxid order.
@@ -58,8 +62,9 @@ pub(crate) struct LogBatch {
 pub(crate) enum DiskOperation {
     AcceptedEpoch(u32),
     CurrentEpoch(u32),
+    HistoryLost { reason: String },
     Truncate { to: Zxid },
-    Install(Box<ReceivedSnapshot>),
+    Install(Box<ReceivedSnapshot>, Lineage),
 }
 
 /// A data tree and its session timeouts in milliseconds, keyed by session ID.
@@ -72,11 +77,15 @@ pub(crate) struct DiskWorker {
     pub(crate) _locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceMonitor,
+    pub(crate) reclaimer: SpaceReclaimer,
+    pub(crate) commits: CommitRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
     pub(crate) clock: UptimeClock,
     pub(crate) metrics: Arc<ServerMetrics>,
+    /// Set before the thread exits because of damaged files. `None` for a standalone server, which cannot repair them.
+    pub(crate) restarts_after_damage: Option<Arc<AtomicBool>>,
 }
 
 /// The reason the disk thread exits.
@@ -97,13 +106,35 @@ impl DiskWorker {
     /// # Errors
     /// Returns the first write or fsync error.
     pub(crate) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &LoopEventSender) -> Result<(), Error> {
-        while let Ok(first) = tasks.recv() {
-            match self.collect_tasks(first, tasks).and_then(|tasks| self.execute(tasks, events)) {
+        loop {
+            let executed = match tasks.recv_timeout(RECORD_INTERVAL) {
+                Ok(first) => self.collect_tasks(first, tasks, events).and_then(|tasks| self.execute(tasks, events)),
+                Err(RecvTimeoutError::Timeout) => {
+                    // Measure while idle too, so that the probes report a full disk before a write waits for it.
+                    self.space.admit(0, || self.snapshotter.purge());
+                    Ok(())
+                }
+                Err(RecvTimeoutError::Disconnected) => Err(DiskThreadExit::EventLoopStopped),
+            };
+            match executed.and_then(|()| self.maintain(events)) {
                 Ok(()) => {}
-                Err(DiskThreadExit::EventLoopStopped) => return Ok(()),
-                Err(DiskThreadExit::Failed(error)) => return Err(error),
+                Err(DiskThreadExit::EventLoopStopped) => break,
+                Err(DiskThreadExit::Failed(error)) => return self.on_failure(error),
             }
         }
+        self.commits.record(self.snapshotter.durable_committed());
+        Ok(())
+    }
+
+    /// Requests a restart without history if `error` shows that an ensemble member's files are damaged. Returns any
+    /// other error.
+    fn on_failure(&mut self, error: Error) -> Result<(), Error> {
+        let Some(restarts) = self.restarts_after_damage.as_ref().filter(|_| error.is_damage()) else {
+            return Err(error);
+        };
+        tracing::error!(%error, "this member's files are damaged; restarting to get a snapshot from the leader");
+        self.store.mark_history_lost(&error.to_string())?;
+        restarts.store(true, Ordering::Release);
         Ok(())
     }
 
@@ -113,11 +144,20 @@ impl DiskWorker {
         &mut self,
         mut tasks: Vec<DiskTask>,
         queue: &Receiver<Vec<DiskTask>>,
+        events: &LoopEventSender,
     ) -> Result<Vec<DiskTask>, DiskThreadExit> {
         loop {
             tasks.extend(queue.try_iter().flatten());
             if self.space.admit(tasks.iter().map(log_bytes).sum(), || self.snapshotter.purge()) {
                 return Ok(tasks);
+            }
+            self.maintain(events)?;
+            // Only a finished snapshot frees space, so the entries that it waits for may use the reserve.
+            if self.snapshotter.is_waiting_for_log()
+                && tasks.first().is_some_and(|task| self.space.fits_in_reserve(log_bytes(task)))
+            {
+                self.execute(vec![tasks.remove(0)], events)?;
+                continue;
             }
             std::thread::sleep(FULL_DISK_POLL_INTERVAL);
             match queue.try_recv() {
@@ -133,6 +173,11 @@ impl DiskWorker {
         for task in tasks {
             match task {
                 DiskTask::Append(batch) => batches.push(batch),
+                DiskTask::Checkpoint(checkpoint) => {
+                    self.log(&batches, events)?;
+                    batches.clear();
+                    self.checkpoint(&checkpoint)?;
+                }
                 DiskTask::Operation { seq, operation, reload } => {
                     self.log(&batches, events)?;
                     batches.clear();
@@ -173,32 +218,54 @@ impl DiskWorker {
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
     fn perform(&mut self, operation: DiskOperation) -> Result<Option<TreeAndSessions>, Error> {
+        self.prepare_for(&operation);
         match operation {
             DiskOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
             DiskOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
+            DiskOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
             DiskOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
-                let truncated = snapshotter.with_exclusive_files(|| self.store.truncate(to));
-                if truncated.as_ref().is_err_and(Error::needs_snapshot) {
-                    // Zab never truncates to before the oldest known snapshot, so a snapshot must be corrupt.
-                    self.store.mark_history_lost()?;
-                    tracing::error!(
-                        "cannot truncate the log: no usable snapshot is old enough. Restart this member while the \
-                         others are up, so that it gets a full copy from the leader"
-                    );
-                }
-                truncated.inspect(|()| self.snapshotter.set_durable(to))?;
+                // Update the durable zxid under the lock, so that the scrub thread sees it together with the files.
+                snapshotter
+                    .with_exclusive_files(|| self.store.truncate(to).inspect(|()| snapshotter.set_durable(to)))?;
             }
-            DiskOperation::Install(mut snapshot) => {
+            DiskOperation::Install(mut snapshot, _) => {
                 tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
                 let snapshotter = Arc::clone(&self.snapshotter);
-                snapshotter.with_exclusive_files(|| self.store.install(&snapshot))?;
-                snapshotter.set_durable(snapshot.zxid());
+                snapshotter.with_exclusive_files(|| {
+                    self.store.install(&snapshot).inspect(|()| snapshotter.set_durable(snapshot.zxid()))
+                })?;
                 return Ok(Some(snapshot.take_state()));
             }
         }
         Ok(None)
+    }
+
+    /// Sets how long the data that `operation` removes is kept, and updates the state of the commit record.
+    fn prepare_for(&mut self, operation: &DiskOperation) {
+        let is_superseded = self.commits.knows_committed_end()
+            && matches!(operation, DiskOperation::Truncate { .. } | DiskOperation::Install(_, Lineage::Descendant));
+        let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
+        self.store.set_retention(if may_purge { Retention::Latest } else { Retention::Permanent });
+        match operation {
+            DiskOperation::CurrentEpoch(_) => self.commits.has_history = true,
+            DiskOperation::HistoryLost { .. } => self.commits.has_history = false,
+            DiskOperation::Install(..) => self.commits.on_install(),
+            _ => {}
+        }
+    }
+
+    /// Does the periodic work: records the last commit, and frees disk space if it is low.
+    fn maintain(&mut self, events: &LoopEventSender) -> Result<(), DiskThreadExit> {
+        if self.commits.is_due() {
+            self.commits.record(self.snapshotter.durable_committed());
+        }
+        if self.commits.has_history && self.reclaimer.is_due(&self.snapshotter) {
+            self.store.roll()?;
+            self.reclaimer.start(&self.snapshotter, events);
+        }
+        Ok(())
     }
 
     /// Reloads the tree and sessions from disk.
@@ -249,6 +316,16 @@ impl DiskWorker {
         Ok(())
     }
 
+    fn checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), Error> {
+        self.store.roll()?;
+        if checkpoint.snapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
+            self.snapshotter.start();
+        }
+        // Sending fails only if the scrub thread has exited.
+        let _ = checkpoint.done.send(self.snapshotter.durable());
+        Ok(())
+    }
+
     fn roll_if_due(&mut self, txns: u64, bytes: u64) -> Result<(), Error> {
         let due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
         if due != SnapshotAction::No {
@@ -269,7 +346,7 @@ fn log_bytes(task: &DiskTask) -> u64 {
         DiskTask::Append(batch) => {
             batch.entries.iter().map(|(_, entry)| entry.len() as u64 + ENTRY_OVERHEAD_BYTES).sum()
         }
-        DiskTask::Operation { .. } => 0,
+        DiskTask::Operation { .. } | DiskTask::Checkpoint(_) => 0,
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::{oneshot, watch};
 use super::event_queues::EventQueues;
 use super::peers::PeerDriver;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
+use crate::server::context::damage::DamageReporter;
 use crate::server::context::registry::{ConnectionRegistry, OutgoingMessage};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::disk::writer::{DiskTask, LogBatch};
@@ -28,6 +29,7 @@ pub(crate) struct EventLoop {
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) meter: EnsembleMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
+    pub(crate) damage: DamageReporter,
     /// Access to the other members. `None` for a standalone server.
     pub(crate) peers: Option<PeerDriver>,
     /// Publishes this member's current role.
@@ -41,6 +43,8 @@ pub(crate) struct EventLoop {
     pub(crate) tasks: Vec<DiskTask>,
     /// Connections waiting to be closed. Losing the leader adds all connections at once.
     pub(crate) to_close: VecDeque<ConnId>,
+    /// Dropping this sender stops the scrub thread.
+    pub(crate) _scrubbing: Sender<()>,
 }
 
 /// Budget for client requests per iteration, in units of [`Replica::work_done`]. It bounds the latency of peer and disk
@@ -72,6 +76,7 @@ impl EventLoop {
 
     fn record_progress(&mut self, now_ms: u64) {
         if self.peers.is_some() {
+            self.damage.update(self.replica.peer(), self.replica.role());
             self.meter.record(
                 ZabProgress::sample(self.replica.peer(), self.replica.role()),
                 now_ms,
@@ -158,6 +163,7 @@ impl EventLoop {
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.learner_stats());
             }
+            LoopEvent::Checkpoint(checkpoint) => self.tasks.push(DiskTask::Checkpoint(checkpoint)),
             LoopEvent::Resign(done) => {
                 self.resigned = Some(done);
                 self.replica.enqueue(now, [ReplicaInput::Zab(zab::ZabInput::Resign)]);
@@ -243,6 +249,9 @@ impl EventLoop {
 
     fn persist(&mut self, seq: WriteSeq, write: DiskWrite) -> Result<(), LoopStopped> {
         let DiskWrite::Append { zxid, payload } = write else {
+            if let DiskWrite::HistoryLost { reason } = &write {
+                self.damage.reason.clone_from(reason);
+            }
             let operation = self.peers.as_ref().ok_or_else(no_peers)?.to_disk_operation(&write)?;
             self.tasks.push(DiskTask::Operation { seq, operation, reload: false });
             return Ok(());

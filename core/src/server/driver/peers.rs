@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write as IoWrite};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::watch;
 
-use crate::replica::SharedReplicaState;
+use crate::replica::{SharedReplicaState, TreeStatus};
 use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
@@ -16,7 +16,7 @@ use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
 use crate::server::disk::writer::DiskOperation;
 use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
 use crate::server::quorum::{QuorumTransport, SnapshotSource, SnapshotStore};
-use crate::state::tree::{DataTree, SnapshotCursor};
+use crate::state::tree::{DataTree, Lineage, SnapshotCursor};
 use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -57,6 +57,11 @@ impl PeerDriver {
         Arc::clone(&self.quorum)
     }
 
+    /// Sets the state that snapshots from a leader are compared with. Call it before the event loop starts.
+    pub(crate) fn set_state(&self, shared: &Arc<SharedReplicaState>) {
+        self.received.shared.get_or_init(|| Arc::clone(shared));
+    }
+
     /// Wakes the tasks that send the packets queued by [`PeerDriver::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
@@ -66,7 +71,7 @@ impl PeerDriver {
     /// snapshot.
     pub(crate) fn on_input(&mut self, input: &zab::ZabInput) {
         match input {
-            zab::ZabInput::Connected { link, .. } => self.received.open(*link),
+            zab::ZabInput::Connected { link, .. } | zab::ZabInput::Accepted { link } => self.received.open(*link),
             zab::ZabInput::LinkClosed { link } => {
                 self.history.stop(*link);
                 self.received.close(*link);
@@ -100,9 +105,21 @@ impl PeerDriver {
                 // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
                 let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
+                // If this tree may be wrong, use the log at any size, so that the learner's tree is independent of it.
+                let max_bytes =
+                    max_bytes.map(|max| if shared.tree_status() == TreeStatus::Exact { max } else { u64::MAX });
                 self.history.read(link, LogRangeRequest { after, through, max_bytes });
             }
-            zab::ZabOutput::Disconnect { link } => self.quorum.disconnect(link),
+            zab::ZabOutput::Disconnect { link } => {
+                self.received.close(link);
+                self.quorum.disconnect(link);
+            }
+            zab::ZabOutput::UnconfirmedCopy(is_copy) => {
+                if let Err(error) = storage::set_copy_marker(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
+                    tracing::error!(%error, "cannot record where the tree came from; stopping the server");
+                    return Err(LoopStopped);
+                }
+            }
             zab::ZabOutput::MembersProposed(next) => {
                 self.update_config_files(|files| files.propose(&next))?;
             }
@@ -148,17 +165,20 @@ impl PeerDriver {
         match *write {
             DiskWrite::AcceptedEpoch(epoch) => Ok(DiskOperation::AcceptedEpoch(epoch)),
             DiskWrite::CurrentEpoch(epoch) => Ok(DiskOperation::CurrentEpoch(epoch)),
+            DiskWrite::HistoryLost { ref reason } => Ok(DiskOperation::HistoryLost { reason: reason.clone() }),
             DiskWrite::Truncate { to } => Ok(DiskOperation::Truncate { to }),
             DiskWrite::InstallSnapshot { link, zxid } => {
-                let received = self.received.take(link).filter(|snapshot| snapshot.zxid() == zxid);
-                received.map(|snapshot| DiskOperation::Install(Box::new(snapshot))).ok_or_else(|| {
-                    tracing::error!(
-                        link,
-                        %zxid,
-                        "internal error: the snapshot to install is missing; stopping the server"
-                    );
-                    LoopStopped
-                })
+                let received = self.received.take(link).filter(|(snapshot, _)| snapshot.zxid() == zxid);
+                received.map(|(snapshot, lineage)| DiskOperation::Install(Box::new(snapshot), lineage)).ok_or_else(
+                    || {
+                        tracing::error!(
+                            link,
+                            %zxid,
+                            "internal error: the snapshot to install is missing; stopping the server"
+                        );
+                        LoopStopped
+                    },
+                )
             }
             DiskWrite::Append { .. } => {
                 tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
@@ -197,12 +217,16 @@ pub(crate) struct ReceivedSnapshots {
     snapshot_dir: PathBuf,
     options: RecoverOptions,
     events: LoopEventSender,
-    waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshot>>>,
+    shared: OnceLock<Arc<SharedReplicaState>>,
+    waiting: Mutex<BTreeMap<LinkId, Option<ComparedSnapshot>>>,
 }
+
+/// A received snapshot, and how it relates to the state that it would replace.
+type ComparedSnapshot = (ReceivedSnapshot, Lineage);
 
 impl ReceivedSnapshots {
     pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: LoopEventSender) -> Self {
-        ReceivedSnapshots { snapshot_dir, options, events, waiting: Mutex::default() }
+        ReceivedSnapshots { snapshot_dir, options, events, shared: OnceLock::new(), waiting: Mutex::default() }
     }
 
     /// Starts accepting a snapshot on `link`.
@@ -213,16 +237,16 @@ impl ReceivedSnapshots {
     /// Discards the snapshot of a closed link, including one that is still being written.
     fn close(&self, link: LinkId) {
         let ended = self.waiting().remove(&link);
-        if let Some(Some(snapshot)) = ended {
+        if let Some(Some((snapshot, _))) = ended {
             snapshot.discard();
         }
     }
 
-    fn take(&self, link: LinkId) -> Option<ReceivedSnapshot> {
+    fn take(&self, link: LinkId) -> Option<ComparedSnapshot> {
         self.waiting().get_mut(&link)?.take()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ReceivedSnapshot>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ComparedSnapshot>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -236,8 +260,13 @@ impl SnapshotStore for ReceivedSnapshots {
             // The send fails only if the server is stopping.
             let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
+        let lineage = self.shared.get().map_or(Lineage::Unknown, |shared| shared.lineage(received.tree()));
+        if let Lineage::Conflict { path } = &lineage {
+            tracing::warn!(link, path, "the leader's snapshot contradicts a znode of this member");
+            let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
+        }
         if let Some(slot) = self.waiting().get_mut(&link) {
-            *slot = Some(received);
+            *slot = Some((received, lineage));
             return Ok(());
         }
         received.discard();
@@ -283,7 +312,7 @@ mod tests {
 
         store.open(LINK);
         store.receive(LINK, Zxid::new(1, 5), &mut &image[..]).unwrap();
-        let kept = store.take(LINK).unwrap();
+        let (kept, _) = store.take(LINK).unwrap();
         assert_eq!(kept.zxid(), Zxid::new(1, 5));
         kept.discard();
 

@@ -18,6 +18,7 @@ use super::context::registry::ConnectionHandle;
 use super::mailbox::LoopEvent;
 use super::telemetry::metrics::{Histogram, ServerMetrics, SummaryValues};
 use super::{ServerContext, VERSION};
+use crate::replica::TreeStatus;
 use crate::zab::{LearnerStats, ZabRole};
 
 /// Returns the `mntr` output, or `None` if the server is stopping.
@@ -60,7 +61,7 @@ pub(super) fn text(context: &ServerContext, learner_stats: Option<&LearnerStats>
             line(&mut text, prefix, name, value);
         }
     }
-    for (name, value) in queues(context) {
+    for (name, value) in own_gauges(context).chain(own_counters(context)) {
         line(&mut text, "menagerie_", name, value);
     }
     text
@@ -230,6 +231,31 @@ pub(super) fn distributions(metrics: &ServerMetrics) -> [(&'static str, &Histogr
         ("sync_processor_queue_and_flush_time_ms", &metrics.disk_queue_and_flush_time),
         ("sync_processor_queue_time_ms", &metrics.disk_queue_time),
         ("sync_processor_queue_flush_time_ms", &metrics.disk_flush_time),
+    ]
+}
+
+/// Returns the gauges that ZooKeeper does not have. A data size limit of 0 means no limit.
+pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'static str, u64)> {
+    let gauges = [
+        ("data_size_limit_bytes", context.config.data_size_limit_kb.unwrap_or(0).saturating_mul(1024)),
+        ("disk_full", context.metrics.disk_is_full.load(Ordering::Relaxed).into()),
+        ("tree_disputed", (context.shared.tree_status() == TreeStatus::Disputed).into()),
+        ("scrub_unrepaired", context.metrics.scrub.is_damaged.load(Ordering::Relaxed).into()),
+    ];
+    gauges.into_iter().chain(queues(context))
+}
+
+/// Returns the counters that ZooKeeper does not have.
+pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 7] {
+    let scrub = &context.metrics.scrub;
+    [
+        ("data_size_limit_refusals", context.shared.counters().data_limit_refusals()),
+        ("low_space_purges", context.metrics.low_space_purges.get()),
+        ("tree_outvoted", context.shared.counters().outvoted()),
+        ("scrub_passes", scrub.passes.get()),
+        ("scrub_bytes", scrub.bytes.get()),
+        ("scrub_damage_found", scrub.damage_found.get()),
+        ("scrub_repairs", scrub.repairs.get()),
     ]
 }
 

@@ -2,7 +2,8 @@
 //! larger id, as in ZooKeeper's `QuorumCnxManager`.
 //!
 //! A single task owns the peer table and processes commands; it never waits on a socket. ZooKeeper reconnects only when
-//! it has a notification to send. Menagerie keeps reconnecting, with a backoff that grows to one second.
+//! it has a notification to send. Menagerie keeps reconnecting, with a backoff that grows to one second. If the
+//! server with the larger id cannot connect, two Menagerie members keep the connection from the other one instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -47,7 +48,7 @@ enum ElectionCommand {
         input: BytesMut,
         stream: PeerStream,
     },
-    /// Connected to a peer with a smaller id. The connection is kept.
+    /// Connected to a peer that keeps the connection. It usually has a smaller id.
     Dialled {
         peer: ServerId,
         stream: PeerStream,
@@ -176,6 +177,8 @@ struct ElectionPeer {
     up: Option<bool>,
     /// Addresses from the peer's greeting, used if the member list lacks the peer or is out of date.
     advertised: Vec<HostPort>,
+    /// When this peer first asked for a connection that has not been opened since.
+    dial_back_requested: Option<Instant>,
 }
 
 impl Default for ElectionPeer {
@@ -190,6 +193,7 @@ impl Default for ElectionPeer {
             warned: None,
             up: None,
             advertised: Vec::new(),
+            dial_back_requested: None,
         }
     }
 }
@@ -215,6 +219,9 @@ impl ElectionPeerTable {
             }
             ElectionCommand::DialFailed { peer, error } => {
                 self.clear_dialling(peer);
+                if self.peers.get(&peer).is_some_and(|state| state.connection.is_some()) {
+                    return;
+                }
                 self.report_link_state(peer, false);
                 if self.shared.addresses.is_member(peer) {
                     self.warn(peer, &error);
@@ -232,7 +239,8 @@ impl ElectionPeerTable {
         }
     }
 
-    /// Handles a greeting. Keeps the connection if the peer's id is larger; otherwise closes it and connects back.
+    /// Handles a greeting. Keeps the connection if the peer's id is larger, or if connecting back has not worked.
+    /// Otherwise closes it and connects back.
     fn on_greeting(&mut self, greeting: ElectionGreeting, input: BytesMut, stream: PeerStream) {
         let ElectionGreeting { mut server_id, addresses, .. } = greeting;
         let own = self.shared.settings.server_id;
@@ -256,7 +264,8 @@ impl ElectionPeerTable {
         let state = self.peers.entry(server_id).or_default();
         let wildcard = |address: &HostPort| matches!(address.host.as_str(), "0.0.0.0" | "::");
         state.advertised = addresses.into_iter().filter(|address| !wildcard(address)).collect();
-        if server_id > own {
+        let requested = *state.dial_back_requested.get_or_insert_with(Instant::now);
+        if server_id > own || requested.elapsed() >= DIAL_BACK_TIMEOUT / 2 {
             self.open(server_id, stream, input);
         } else {
             drop(stream);
@@ -271,6 +280,7 @@ impl ElectionPeerTable {
         let closed = CancellationToken::new();
         let state = self.peers.entry(peer).or_default();
         state.retry = None;
+        state.dial_back_requested = None;
         state.opened = Instant::now();
         state.connection = Some((connection, closed.clone().drop_guard()));
         let latest_notification = state.latest_notification.subscribe();
@@ -324,7 +334,17 @@ impl ElectionPeerTable {
         self.shared.spawn(async move {
             let command = match greet(&shared, listed, advertised).await {
                 Ok((stream, input)) if peer < own => ElectionCommand::Dialled { peer, stream, input },
-                Ok(_) => ElectionCommand::DialBackRequested { peer },
+                // The peer either closes the connection and connects back, or keeps it and sends its notification.
+                Ok((mut stream, mut input)) => {
+                    if input.is_empty() {
+                        drop(tokio::time::timeout(DIAL_BACK_TIMEOUT, stream.read_buf(&mut input)).await);
+                    }
+                    if input.is_empty() {
+                        ElectionCommand::DialBackRequested { peer }
+                    } else {
+                        ElectionCommand::Dialled { peer, stream, input }
+                    }
+                }
                 Err(error) => ElectionCommand::DialFailed { peer, error },
             };
             let _ = commands.send(command);

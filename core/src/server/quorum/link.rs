@@ -4,7 +4,7 @@
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -44,6 +44,8 @@ pub(super) struct QuorumLink {
     pub(super) queue: SendQueue,
     /// Whether data has been queued since the writer was last woken.
     pub(super) needs_wake: AtomicBool,
+    /// Whether this member has sent ACKEPOCH, which a snapshot may answer.
+    pub(super) has_requested_history: AtomicBool,
     pub(super) closed: CancellationToken,
     /// Whether the link is read. False while backpressure has paused reads.
     pub(super) read_enabled: watch::Sender<bool>,
@@ -63,7 +65,7 @@ struct PacketBatch {
 pub(super) enum LinkDirection {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
-    /// Opened by this member, to its leader. Snapshots are accepted only in this direction.
+    /// Opened by this member, to its leader. In the other direction, a snapshot is accepted only on request.
     Dialled,
 }
 
@@ -178,7 +180,10 @@ impl LinkReader<'_> {
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
         while let Some(PacketBatch { packets, length, snapshot }) = batch {
-            if snapshot.is_some() && direction == LinkDirection::Accepted {
+            if snapshot.is_some()
+                && direction == LinkDirection::Accepted
+                && !self.link.has_requested_history.load(Ordering::Acquire)
+            {
                 return Err(io::Error::other("a learner sent a snapshot"));
             }
             self.sender.send(packets, length).await;

@@ -52,6 +52,9 @@ impl QuorumLinks {
     pub(super) fn send(&self, link: LinkId, packet: &ZabPacket) {
         let table = self.table();
         let Some(link) = table.get(&link) else { return };
+        if matches!(packet, ZabPacket::AckEpoch { .. }) {
+            link.has_requested_history.store(true, Ordering::Release);
+        }
         link.queue.push(packet);
         link.needs_wake.store(true, Ordering::Relaxed);
     }
@@ -166,6 +169,7 @@ impl QuorumLinks {
             id,
             queue: SendQueue::default(),
             needs_wake: AtomicBool::new(false),
+            has_requested_history: AtomicBool::new(false),
             closed: CancellationToken::new(),
             read_enabled: watch::Sender::new(true),
         });

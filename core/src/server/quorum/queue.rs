@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::snapshots::SnapshotSource;
 use crate::wire::jute::Encode;
-use crate::wire::quorum::ZabPacket;
+use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 
 /// The next unit of work for a link's writer.
 pub(super) enum SendItem {
@@ -33,7 +33,7 @@ pub(super) struct SendQueue {
 #[derive(Default)]
 struct SendQueueState {
     items: VecDeque<SendItem>,
-    /// Encoded ACKs and ping replies from a learner. Sent ahead of its forwarded client requests.
+    /// Encoded ACKs, ping replies and probes from a learner. Sent ahead of its forwarded client requests.
     urgent: BytesMut,
     /// True once the queue is closed and no more items will be added.
     closed: bool,
@@ -126,9 +126,14 @@ impl SendQueue {
     }
 }
 
-/// Returns true for ACKs and ping replies, the only packets from a learner that are subject to the leader's timeouts.
+/// Returns true for ACKs, ping replies and probes, the only packets from a learner that are subject to timeouts.
 fn is_urgent(packet: &ZabPacket) -> bool {
-    matches!(packet, ZabPacket::Ack { .. } | ZabPacket::Ping { touches: Some(_), .. })
+    matches!(
+        packet,
+        ZabPacket::Ack { .. }
+            | ZabPacket::Ping { touches: Some(_), .. }
+            | ZabPacket::Revalidate { session: PROBE_SESSION, .. }
+    )
 }
 
 #[cfg(test)]

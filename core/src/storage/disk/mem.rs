@@ -45,6 +45,18 @@ impl MemDisk {
         self.state().fault = None;
     }
 
+    /// Makes a file's contents durable, as the operating system eventually does by itself.
+    pub fn write_back(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.state();
+        let inode = state.inode(path)?;
+        state.sync_data(inode)
+    }
+
+    /// Makes [`Disk::sync_file`] do nothing, as if the caller had omitted it.
+    pub fn ignore_sync_file(&self) {
+        self.state().ignores_sync_file = true;
+    }
+
     /// Returns the total number of bytes read.
     pub fn bytes_read(&self) -> u64 {
         self.state().bytes_read
@@ -107,6 +119,10 @@ impl Disk for MemDisk {
         self.state().remove(path)
     }
 
+    fn sync_file(&self, path: &Path) -> io::Result<()> {
+        if self.state().ignores_sync_file { Ok(()) } else { self.write_back(path) }
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.state().sync_dir(dir)
     }
@@ -147,6 +163,10 @@ impl WritableFile for MemFileWriter {
         self.state()?.write(inode, position, bytes)?;
         self.position += bytes.len() as u64;
         Ok(())
+    }
+
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.state()?.overwrite(self.inode, offset, bytes)
     }
 
     fn set_len(&mut self, len: u64) -> io::Result<()> {

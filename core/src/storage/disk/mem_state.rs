@@ -47,6 +47,7 @@ pub(super) struct MemDiskState {
     pub(super) bytes_read: u64,
     /// The injected fault: the number of operations that still succeed, and the error for all later ones.
     pub(super) fault: Option<(u64, io::ErrorKind)>,
+    pub(super) ignores_sync_file: bool,
 }
 
 impl SparseFileContent {
@@ -133,6 +134,13 @@ impl MemDiskState {
         let bytes = bytes[..written].to_vec();
         self.file_mut(inode)?.change(FileChange::Write { offset, bytes });
         result
+    }
+
+    /// Like `write`, for a few bytes within one page, which a failed call leaves unchanged.
+    pub(super) fn overwrite(&mut self, inode: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.check_fault()?;
+        self.file_mut(inode)?.change(FileChange::Write { offset, bytes: bytes.to_vec() });
+        Ok(())
     }
 
     pub(super) fn set_len(&mut self, inode: u64, len: u64) -> io::Result<()> {

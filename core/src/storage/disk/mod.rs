@@ -37,6 +37,8 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Fsyncs a file that an earlier process wrote, which makes its contents durable.
+    fn sync_file(&self, path: &Path) -> io::Result<()>;
     /// Fsyncs a directory, which makes its entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Returns the sorted names of the files in a directory.
@@ -72,6 +74,8 @@ impl DirLock {
 pub trait WritableFile: Debug + Send {
     /// Writes all of `bytes` at the current position.
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()>;
+    /// Writes all of `bytes` at byte `offset`, without moving the write position.
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Sets the file length to `len` bytes without moving the write position. An extension is a hole that reads as
     /// zeros.
     fn set_len(&mut self, len: u64) -> io::Result<()>;
@@ -139,7 +143,8 @@ pub(super) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
 /// Prefix of temporary file names, chosen so that ZooKeeper does not mistake such a file for a log or a snapshot.
 pub(super) const TEMPORARY_PREFIX: &str = "tmp.";
 
-fn temporary(path: &Path) -> PathBuf {
+/// Returns the name under which the file at `path` is written before it is renamed.
+pub(super) fn temporary(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.with_file_name(format!("{TEMPORARY_PREFIX}{name}"))
 }

@@ -2,7 +2,10 @@
 //!
 //! A crash can tear the last write, leaving a partial record or zeros. Such a tail was never acknowledged, so the file
 //! is treated as ending before it. Any other invalid data is corruption. In particular, an invalid record followed by a
-//! valid one may have been acknowledged, and starting without it would silently lose a write.
+//! valid one may have been acknowledged, and so may a last record that is complete but has changed. Starting without it
+//! would silently lose a write.
+
+mod torn;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -364,8 +367,20 @@ impl LogReader {
             RecordScanResult::Garbage if end == LogEnd::Clean => {
                 Ok(LogEnd::Torn { offset, reason: "invalid data follows the zero padding" })
             }
+            RecordScanResult::Garbage if self.is_complete_record()? => {
+                Err(Error::corrupt(&self.path, offset, format!("{reason}, yet the record was written completely")))
+            }
             RecordScanResult::Garbage | RecordScanResult::Zeros => Ok(end),
         }
+    }
+
+    fn is_complete_record(&self) -> Result<bool, Error> {
+        let limit = ((RECORD_HEADER_BYTES + self.max_entry + 1) as u64).min(self.file_len - self.offset);
+        let mut bytes = Vec::new();
+        let read =
+            self.disk.read_from(&self.path, self.offset).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+        read.map_err(Error::io("read", &self.path))?;
+        Ok(torn::was_written_completely(&bytes, self.offset))
     }
 
     fn search(&self, from: u64) -> Result<RecordScanResult, Error> {

@@ -135,15 +135,34 @@ fn zeros_before_a_valid_record_are_corruption() {
     assert!(error.to_string().contains("at byte 100000"), "{error}");
 }
 
+/// Regression test: a flipped bit in the last record was taken for a torn write, which lost an acknowledged write.
 #[test]
-fn a_bad_last_record_is_a_torn_tail() {
+fn flipped_bit_in_a_complete_last_record_is_corruption() {
     let (bytes, starts) = file();
-    for at in [starts[2] + 5, starts[2] + 40, bytes.len() - 1] {
-        let mut torn = bytes.clone();
-        torn[at] ^= 0x55;
-        let (zxids, end) = read(&torn).unwrap();
-        assert_eq!(zxids, [1, 2]);
-        assert!(matches!(end, LogEnd::Torn { offset, .. } if offset as usize == starts[2]));
+    let torn_next = &record(&entry(4, 100))[..60];
+    for (at, bit) in (starts[2]..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        for rest in [&[][..], &[0; 300], torn_next] {
+            let mut flipped = [&bytes, rest].concat();
+            flipped[at] ^= 1 << bit;
+            assert_eq!(read(&flipped).unwrap_err().offset(), Some(starts[2] as u64), "bit {bit} of byte {at}");
+        }
+    }
+}
+
+/// A disk may write the sectors of one write in any order, so a torn record can have its end marker.
+#[test]
+fn last_record_without_one_of_its_sectors_is_a_torn_tail() {
+    // The lengths put the first sector boundary at every byte of the last record's header.
+    for first_length in 430..447 {
+        let mut bytes = [&header().to_bytes()[..], &record(&entry(1, first_length))].concat();
+        let start = bytes.len();
+        bytes.extend(record(&entry(2, 1200)));
+        for lost in [start..512, 512..1024, 1024..1536] {
+            let mut torn = bytes.clone();
+            torn[lost.clone()].fill(0);
+            let expected: &[i64] = if torn == bytes { &[1, 2] } else { &[1] };
+            assert_eq!(read(&torn).unwrap().0, expected, "{start} {lost:?}");
+        }
     }
 }
 

@@ -3,7 +3,8 @@
 //!
 //! Within an epoch, zxids are consecutive and the counter starts at 1. A gap between two epochs cannot be seen from the
 //! zxids alone. It can occur where a ZooKeeper server installed a leader's snapshot and kept its old log. In that case
-//! the snapshot's zxid lies within the gap.
+//! the snapshot's zxid lies within the gap. It can also occur where a log file was lost, and then one of the watermarks
+//! lies within the gap.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::file_names::{log_files, snapshot_files};
+use super::watermarks::Watermarks;
 use super::{Disk, Error, LogIterator, LogReader};
 use crate::wire::Zxid;
 
@@ -41,9 +43,9 @@ pub fn recent_entries(
     max_bytes: usize,
     max_entry_bytes: usize,
 ) -> Result<RecentLogEntries, Error> {
-    let snapshot_zxids = SnapshotZxids::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = KnownZxids::read(disk.as_ref(), snap_dir)?;
     let mut collector =
-        LogTailCollector { snapshot_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
+        LogTailCollector { known_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
     for (first, path) in log_files(disk.as_ref(), log_dir)?.into_iter().rev() {
         if first > through {
             continue;
@@ -61,13 +63,15 @@ pub fn recent_entries(
     Ok(collector.finish(through))
 }
 
-/// The zxids of all snapshots. Where one lies between two epochs of the log, transactions may be missing.
+/// The zxids of all snapshots and watermarks. Where one lies between two epochs of the log, transactions may be
+/// missing.
 #[derive(Debug)]
-struct SnapshotZxids(Vec<Zxid>);
+struct KnownZxids(Vec<Zxid>);
 
-impl SnapshotZxids {
+impl KnownZxids {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
-        Ok(SnapshotZxids(snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect()))
+        let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid);
+        Ok(KnownZxids(snapshots.chain(Watermarks::read(disk, snap_dir)?.ends).collect()))
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
@@ -106,7 +110,7 @@ impl LogFileTail {
             if entry.zxid > through {
                 break;
             }
-            if last.is_some_and(|last| !collector.snapshot_zxids.is_contiguous(last, entry.zxid)) {
+            if last.is_some_and(|last| !collector.known_zxids.is_contiguous(last, entry.zxid)) {
                 *self = LogFileTail::default();
             }
             last = Some(entry.zxid);
@@ -130,7 +134,7 @@ impl LogFileTail {
 /// for older files.
 #[derive(Debug)]
 struct LogTailCollector {
-    snapshot_zxids: SnapshotZxids,
+    known_zxids: KnownZxids,
     before: Zxid,
     entries: VecDeque<(Zxid, Bytes)>,
     max_entries: usize,
@@ -147,7 +151,7 @@ impl LogTailCollector {
         };
         let joins = match self.entries.front() {
             None => last == through,
-            Some((first, _)) => self.snapshot_zxids.is_contiguous(last, *first),
+            Some((first, _)) => self.known_zxids.is_contiguous(last, *first),
         };
         if !joins {
             return false;
@@ -191,7 +195,9 @@ fn predecessor(zxid: Zxid) -> Option<Zxid> {
 #[derive(Debug)]
 pub struct LogRangeIterator {
     log: LogIterator,
-    snapshot_zxids: SnapshotZxids,
+    known_zxids: KnownZxids,
+    /// The entry that precedes the range, if it is in the log.
+    start: Option<(Zxid, Bytes)>,
     pending: Option<(Zxid, Bytes)>,
     is_start_known: bool,
     last: Zxid,
@@ -211,13 +217,14 @@ pub fn log_range(
     through: Zxid,
     max_entry_bytes: usize,
 ) -> Result<LogRangeIterator, Error> {
-    let snapshot_zxids = SnapshotZxids::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = KnownZxids::read(disk.as_ref(), snap_dir)?;
     let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
     let first = log.next_entry()?;
     let is_start_known =
         first.as_ref().is_some_and(|first| first.zxid == after || predecessor(first.zxid) == Some(after));
-    let pending = first.filter(|first| first.zxid != after).map(|first| (first.zxid, first.bytes));
-    Ok(LogRangeIterator { log, snapshot_zxids, pending, is_start_known, last: after, through })
+    let mut pending = first.map(|first| (first.zxid, first.bytes));
+    let start = pending.take_if(|(zxid, _)| *zxid == after);
+    Ok(LogRangeIterator { log, known_zxids, start, pending, is_start_known, last: after, through })
 }
 
 impl LogRangeIterator {
@@ -225,6 +232,11 @@ impl LogRangeIterator {
     /// predecessor of the first entry found.
     pub fn is_start_known(&self) -> bool {
         self.is_start_known
+    }
+
+    /// Takes the entry `after`, which precedes the range. Returns `None` if it is not in the log or was already taken.
+    pub fn take_start(&mut self) -> Option<(Zxid, Bytes)> {
+        self.start.take()
     }
 
     /// Returns the next entry, or `None` after the last entry of the range.
@@ -243,7 +255,7 @@ impl LogRangeIterator {
             None => self.log.next_entry()?.map(|entry| (entry.zxid, entry.bytes)),
         };
         match next {
-            Some((zxid, bytes)) if zxid <= self.through && self.snapshot_zxids.is_contiguous(self.last, zxid) => {
+            Some((zxid, bytes)) if zxid <= self.through && self.known_zxids.is_contiguous(self.last, zxid) => {
                 self.last = zxid;
                 Ok(Some((zxid, bytes)))
             }

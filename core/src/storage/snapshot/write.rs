@@ -241,6 +241,10 @@ mod tests {
             Ok(())
         }
 
+        fn write_at(&mut self, _: u64, bytes: &[u8]) -> io::Result<()> {
+            self.write_all(bytes)
+        }
+
         fn set_len(&mut self, _: u64) -> io::Result<()> {
             Ok(())
         }

@@ -2,6 +2,7 @@
 //! port. This module defines only their encoding, not the protocol logic.
 
 mod auth;
+mod digest;
 mod greeting;
 mod notification;
 mod packet;
@@ -11,6 +12,7 @@ mod stream;
 mod tests;
 
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
+pub use digest::{DigestMessage, DigestVerdict, DigestVote, version_flags};
 pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
 pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
 pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
@@ -19,6 +21,9 @@ pub use stream::{PacketError, missing_packet_bytes, take_packet};
 /// The quorum protocol version that Menagerie implements, and the lowest that it accepts. This version negotiates
 /// epochs with LEADERINFO and ACKEPOCH.
 pub const PROTOCOL_VERSION: i32 = 0x1_0000;
+
+/// The session id in a REVALIDATE packet with which a learner measures its lag. No session has this id.
+pub const PROBE_SESSION: i64 = 0;
 
 /// The Jute string that follows the snapshot data after a SNAP packet.
 pub const SNAPSHOT_SIGNATURE: &str = "BenWasHere";

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::digest::DigestMessage;
 use crate::wire::{Id, Zxid};
 
 records! {
@@ -77,6 +78,8 @@ pub mod kind {
     pub const ACKEPOCH: i32 = 18;
     /// Leader to observer: like INFORM, for a membership change.
     pub const INFORM_AND_ACTIVATE: i32 = 19;
+    /// Both directions, only between Menagerie members: a step in comparing their trees.
+    pub const DIGEST: i32 = 100;
 }
 
 /// A client request that a learner forwards to the leader.
@@ -177,11 +180,16 @@ pub enum ZabPacket {
     Diff {
         /// The last zxid that the leader knows to be committed.
         zxid: Zxid,
+        /// The header of the leader's transaction with the learner's last zxid, so that the learner can check that it
+        /// has the same transaction. ZooKeeper sends none and ignores it.
+        fingerprint: Option<Bytes>,
     },
     /// TRUNC: the learner must truncate its log.
     Trunc {
         /// Zxid of the last transaction to keep.
         zxid: Zxid,
+        /// The header of that transaction, as in [`ZabPacket::Diff`].
+        fingerprint: Option<Bytes>,
     },
     /// SNAP: the snapshot data and [`super::SNAPSHOT_SIGNATURE`] follow on the stream, before the next packet.
     Snap {
@@ -218,5 +226,12 @@ pub enum ZabPacket {
         designated_leader: i64,
         /// The encoded header, transaction and digest.
         payload: Bytes,
+    },
+    /// DIGEST: Menagerie members compare their trees.
+    Digest {
+        /// The zxid at which the trees are compared.
+        zxid: Zxid,
+        /// The step of the comparison.
+        message: DigestMessage,
     },
 }

@@ -3,6 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::digest::DigestMessage;
 use super::packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{Zxid, frame};
@@ -52,6 +53,7 @@ impl ZabPacket {
             ZabPacket::LeaderInfo { .. } => kind::LEADERINFO,
             ZabPacket::AckEpoch { .. } => kind::ACKEPOCH,
             ZabPacket::InformAndActivate { .. } => kind::INFORM_AND_ACTIVATE,
+            ZabPacket::Digest { .. } => kind::DIGEST,
         }
     }
 
@@ -66,12 +68,13 @@ impl ZabPacket {
             | ZabPacket::CommitAndActivate { zxid, .. }
             | ZabPacket::NewLeader { zxid, .. }
             | ZabPacket::FollowerInfo { zxid, .. }
-            | ZabPacket::Diff { zxid }
-            | ZabPacket::Trunc { zxid }
+            | ZabPacket::Diff { zxid, .. }
+            | ZabPacket::Trunc { zxid, .. }
             | ZabPacket::Snap { zxid }
             | ZabPacket::ObserverInfo { zxid, .. }
             | ZabPacket::LeaderInfo { zxid, .. }
             | ZabPacket::AckEpoch { zxid, .. }
+            | ZabPacket::Digest { zxid, .. }
             | ZabPacket::InformAndActivate { zxid, .. } => *zxid,
             ZabPacket::Sync => Zxid::ZERO,
             ZabPacket::Request(_)
@@ -110,7 +113,9 @@ impl ZabPacket {
                 out.put_long(*designated_leader);
                 out.extend_from_slice(payload);
             }),
+            ZabPacket::Digest { message, .. } => frame::put(out, |out| message.encode(out)),
             ZabPacket::NewLeader { config, .. } => config.encode(out),
+            ZabPacket::Diff { fingerprint, .. } | ZabPacket::Trunc { fingerprint, .. } => fingerprint.encode(out),
             ZabPacket::FollowerInfo { info, .. } | ZabPacket::ObserverInfo { info, .. } => {
                 frame::put(out, |out| info.encode(out));
             }
@@ -123,8 +128,6 @@ impl ZabPacket {
             | ZabPacket::Ping { touches: None, .. }
             | ZabPacket::Sync
             | ZabPacket::UpToDate
-            | ZabPacket::Diff { .. }
-            | ZabPacket::Trunc { .. }
             | ZabPacket::Snap { .. } => out.put_buffer(None),
         }
     }
@@ -160,8 +163,8 @@ impl TryFrom<QuorumPacket> for ZabPacket {
             kind::NEWLEADER => ZabPacket::NewLeader { zxid, config: data },
             kind::FOLLOWERINFO => ZabPacket::FollowerInfo { zxid, info: learner_info(&body)? },
             kind::UPTODATE => ZabPacket::UpToDate,
-            kind::DIFF => ZabPacket::Diff { zxid },
-            kind::TRUNC => ZabPacket::Trunc { zxid },
+            kind::DIFF => ZabPacket::Diff { zxid, fingerprint: data },
+            kind::TRUNC => ZabPacket::Trunc { zxid, fingerprint: data },
             kind::SNAP => ZabPacket::Snap { zxid },
             kind::OBSERVERINFO => ZabPacket::ObserverInfo { zxid, info: learner_info(&body)? },
             kind::LEADERINFO => ZabPacket::LeaderInfo { zxid, protocol_version: reader.int()? },
@@ -171,6 +174,7 @@ impl TryFrom<QuorumPacket> for ZabPacket {
             kind::INFORM_AND_ACTIVATE => {
                 ZabPacket::InformAndActivate { zxid, designated_leader: reader.long()?, payload: reader.rest() }
             }
+            kind::DIGEST => ZabPacket::Digest { zxid, message: DigestMessage::decode(&mut reader)? },
             unknown => return Err(DecodeError::BadValue { field: "quorum packet type", value: i64::from(unknown) }),
         })
     }

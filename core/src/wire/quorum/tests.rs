@@ -54,7 +54,10 @@ fn follower_handshake_matches_recording() {
         &hex("00000012 0000000000000000 00000004 00000000 ffffffff"),
         &ZabPacket::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) },
     );
-    assert_round_trip(&hex("0000000d 0000000000000000 ffffffff ffffffff"), &ZabPacket::Diff { zxid: Zxid::ZERO });
+    assert_round_trip(
+        &hex("0000000d 0000000000000000 ffffffff ffffffff"),
+        &ZabPacket::Diff { zxid: Zxid::ZERO, fingerprint: None },
+    );
     assert_round_trip(
         &hex(&format!("0000000a 0000000100000000 0000005f {} ffffffff", config_hex())),
         &ZabPacket::NewLeader { zxid: at(1, 0), config: Some(Bytes::from_static(CONFIG.as_bytes())) },
@@ -150,7 +153,7 @@ fn unrecorded_packets_round_trip() {
     let info = LearnerInfo { server_id: 4, protocol_version: PROTOCOL_VERSION, config_version: 7 };
     let packets = [
         ZabPacket::ObserverInfo { zxid: at(3, 0), info },
-        ZabPacket::Trunc { zxid: at(2, 9) },
+        ZabPacket::Trunc { zxid: at(2, 9), fingerprint: Some(Bytes::from_static(b"header")) },
         ZabPacket::AckEpoch { zxid: at(2, 9), current_epoch: None },
         ZabPacket::InformAndActivate { zxid: at(2, 9), designated_leader: 3, payload: Bytes::from_static(b"txn") },
         ZabPacket::Revalidated { session: 5, valid: false },

@@ -5,13 +5,18 @@
 //! accepted by a quorum. Notifications may therefore be lost, delayed or duplicated. This module does not use quorum
 //! connections or the disk.
 
+mod fallback;
 mod monitor;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fallback::ElectionFallback;
+pub(super) use fallback::epoch_in_vote;
 use monitor::{ElectionMonitor, StalledElectionReport};
+
+pub use monitor::MissingVotes;
 
 use super::epoch::NO_HISTORY;
 use super::members::{Candidacy, MembershipState};
@@ -62,6 +67,15 @@ struct SentVoteReply {
     state: ServerState,
 }
 
+/// Whether the elected server is known to lead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeaderStatus {
+    Unknown,
+    /// It was asked, and has not reported LEADING.
+    Queried,
+    Confirmed,
+}
+
 /// One server's leader election state, kept across elections.
 #[derive(Debug)]
 pub(super) struct FastLeaderElection {
@@ -91,6 +105,8 @@ pub(super) struct FastLeaderElection {
     missed: BTreeMap<ServerId, (u64, VoteNotification)>,
     last_replies: BTreeMap<ServerId, SentVoteReply>,
     unreachable: BTreeSet<ServerId>,
+    /// Candidates whose history this server has refused, each with the time until which votes for it are ignored.
+    excluded: BTreeMap<ServerId, u64>,
     /// Whether this server has had an established leader since startup. Until then, an unreachable peer may simply be
     /// starting too, so its vote is still awaited.
     had_leader: bool,
@@ -102,6 +118,11 @@ pub(super) struct FastLeaderElection {
     quorum_since_ms: Option<u64>,
     joined: Option<ElectionVote>,
     monitor: ElectionMonitor,
+    fallback: ElectionFallback,
+    began_ms: u64,
+    leader_status: LeaderStatus,
+    /// A winner that this server could not reach, and the time until which it is not joined again.
+    avoided: Option<(ElectionVote, u64)>,
 }
 
 impl FastLeaderElection {
@@ -125,6 +146,7 @@ impl FastLeaderElection {
             missed: BTreeMap::new(),
             last_replies: BTreeMap::new(),
             unreachable: BTreeSet::new(),
+            excluded: BTreeMap::new(),
             had_leader: false,
             not_before_ms: 0,
             resend_interval_ms: config.finalize_ms,
@@ -132,6 +154,10 @@ impl FastLeaderElection {
             quorum_since_ms: None,
             joined: None,
             monitor: ElectionMonitor::default(),
+            fallback: ElectionFallback::new(config),
+            began_ms: 0,
+            leader_status: LeaderStatus::Unknown,
+            avoided: None,
         }
     }
 
@@ -168,6 +194,7 @@ impl FastLeaderElection {
         out: &mut VecDeque<ZabOutput>,
     ) {
         self.monitor.begin(now_ms);
+        self.began_ms = now_ms;
         self.own = self.vote_for(self.me, last, epoch);
         self.candidacy = candidacy;
         self.enter_round(now_ms, self.round.saturating_add(1));
@@ -175,7 +202,7 @@ impl FastLeaderElection {
         self.resend_interval_ms = self.min_resend_ms;
         self.settled_votes.clear();
         self.joined = None;
-        self.new_round(self.initial_vote());
+        self.new_round(self.initial_vote(now_ms));
         self.broadcast(now_ms, out);
         self.replay_missed(now_ms, out);
     }
@@ -204,6 +231,7 @@ impl FastLeaderElection {
         let from_voter = self.quorums.is_voter(from);
         if from_voter {
             self.monitor.on_notification(from);
+            self.monitor.set_history_lost(from, incoming.zxid == NO_HISTORY);
         }
         let looking = state == ServerState::Looking;
         let behind = looking && incoming.state == ServerState::Looking && incoming.round < self.round;
@@ -218,12 +246,16 @@ impl FastLeaderElection {
                 self.missed.insert(from, (now_ms, incoming.clone()));
             }
         }
+        if !looking && from == self.vote.leader {
+            self.set_leader_confirmed(incoming.state == ServerState::Leading);
+        }
         if !looking || !from_voter || from == self.me || incoming.zxid == NO_HISTORY {
             return;
         }
-        if !self.quorums.is_voter(incoming.leader) {
+        let is_excluded = self.excluded.get(&incoming.leader).is_some_and(|until_ms| now_ms < *until_ms);
+        if is_excluded || !self.quorums.is_voter(incoming.leader) {
             self.follow_later_round(now_ms, incoming, out);
-            return;
+            return self.track_looking(now_ms, from, incoming.state);
         }
         let vote = ElectionVote {
             leader: incoming.leader,
@@ -234,10 +266,24 @@ impl FastLeaderElection {
         let received = ReceivedVote { vote, state: incoming.state, version: incoming.version };
         match incoming.state {
             ServerState::Looking => self.on_looking_vote(now_ms, from, received, out),
-            ServerState::Following | ServerState::Leading => self.on_established_vote(from, received),
+            ServerState::Following | ServerState::Leading => self.on_established_vote(now_ms, from, received),
             ServerState::Observing => {}
         }
+        self.track_looking(now_ms, from, incoming.state);
         self.update_quorum(now_ms);
+    }
+
+    /// Records the state of a voter, and whether a quorum is now LOOKING.
+    fn track_looking(&mut self, now_ms: u64, from: ServerId, state: ServerState) {
+        if state != ServerState::Looking {
+            self.fallback.looking.remove(&from);
+            return;
+        }
+        self.fallback.looking.insert(from);
+        let is_looking = |id| id == self.me || self.fallback.looking.contains(&id);
+        if self.is_voter && self.has_history() && self.quorums.are_met(is_looking) {
+            self.fallback.on_quorum_looking(now_ms);
+        }
     }
 
     /// Replies with the current vote, rate-limiting identical replies. Replies look the same as requests on the wire,
@@ -267,22 +313,32 @@ impl FastLeaderElection {
 
     /// Returns the winning vote once the election has ended.
     pub(super) fn decision(&self, now_ms: u64) -> Option<ElectionVote> {
-        let due = self.decision_ms()?;
-        (due <= now_ms).then(|| self.joined.unwrap_or(self.vote))
+        let (due, vote) = self.outcome()?;
+        (due <= now_ms).then_some(vote)
     }
 
     /// Returns the next time at which [`FastLeaderElection::tick`] or [`FastLeaderElection::decision`] must be called.
     pub(super) fn due_ms(&self) -> u64 {
-        let due = [self.decision_ms(), self.withdraw_at_ms].into_iter().flatten().min();
+        let decision_ms = self.outcome().map(|(due, _)| due);
+        let due = [decision_ms, self.withdraw_at_ms, self.round_deadline_ms()].into_iter().flatten().min();
         due.map_or(self.send_at_ms, |due| due.min(self.send_at_ms))
     }
 
-    /// Runs the election timers: withdraws an expired candidacy, and resends the vote with exponential backoff.
+    /// Runs the election timers: withdraws an expired candidacy, abandons a round without a winner, and resends the
+    /// vote with exponential backoff.
     pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
-        self.warn_if_stalled(now_ms);
-        if self.withdraw_at_ms.is_some_and(|at| now_ms >= at) {
+        // The warning would blame the network, although this server has refused the leader.
+        if self.excluded.values().all(|until_ms| now_ms >= *until_ms) {
+            self.warn_if_stalled(now_ms);
+        }
+        let has_timed_out = self.round_deadline_ms().is_some_and(|at| now_ms >= at);
+        if has_timed_out {
+            self.count_timeout();
+            self.resend_interval_ms = self.min_resend_ms;
+        }
+        if has_timed_out || self.withdraw_at_ms.is_some_and(|at| now_ms >= at) {
             self.enter_round(now_ms, self.round.saturating_add(1));
-            self.new_round(self.initial_vote());
+            self.new_round(self.initial_vote(now_ms));
             return self.broadcast(now_ms, out);
         }
         if now_ms >= self.send_at_ms {
@@ -300,10 +356,18 @@ impl FastLeaderElection {
                 responsive,
                 voters,
                 ?silent,
-                "there is no leader, so clients are not served; members in `silent` are down or their \
+                "there is no leader, so clients are not served; any members in `silent` are down or their \
                  election port is unreachable"
             );
+            if let Some(reason) = self.missing_votes() {
+                tracing::error!(%reason, "no safe quorum");
+            }
         }
+    }
+
+    /// Returns the voters that cannot help to elect a leader, if any voter is known to have lost its history.
+    pub(super) fn missing_votes(&self) -> Option<MissingVotes> {
+        self.monitor.missing_votes(self.me, self.has_history(), &self.quorums)
     }
 
     /// Handles a new election connection. Resends the vote, which the peer may have missed.
@@ -313,6 +377,11 @@ impl FastLeaderElection {
             self.send_vote(peer, state, out);
             self.update_quorum(now_ms);
         }
+    }
+
+    /// Ignores votes for `candidate` until `until_ms`, or until it stops, because it may restart with other data.
+    pub(super) fn exclude(&mut self, candidate: ServerId, until_ms: u64) {
+        self.excluded.insert(candidate, until_ms);
     }
 
     /// Returns whether the sender is LOOKING in a later round than the one this server finished.
@@ -328,6 +397,11 @@ impl FastLeaderElection {
     /// Marks the peer as unreachable, so that the election does not wait for its vote.
     pub(super) fn link_down(&mut self, now_ms: u64, peer: ServerId) {
         self.monitor.on_link_down(peer);
+        self.excluded.remove(&peer);
+        self.fallback.looking.remove(&peer);
+        if peer == self.vote.leader {
+            self.set_leader_confirmed(false);
+        }
         // Non-members can connect with any id, so bound the set.
         if self.quorums.is_voter(peer) || self.unreachable.len() < MAX_TRACKED_PEERS {
             self.unreachable.insert(peer);
@@ -337,6 +411,9 @@ impl FastLeaderElection {
 
     /// Ends the election. From now on, LOOKING peers receive `vote` as the reply.
     pub(super) fn finish(&mut self, vote: ElectionVote) {
+        let leads = self.settled_votes.get(&vote.leader).is_some_and(|leader| leader.state == ServerState::Leading);
+        self.leader_status = if leads { LeaderStatus::Confirmed } else { LeaderStatus::Unknown };
+        self.fallback.finish_round(&vote);
         self.round = vote.round;
         self.vote = vote;
         self.received.clear();
@@ -349,6 +426,8 @@ impl FastLeaderElection {
     /// Records the established leader's epoch, which is included in replies from now on.
     pub(super) fn established(&mut self, epoch: u32) {
         self.had_leader = true;
+        self.monitor.on_established();
+        self.fallback.reset();
         self.vote.peer_epoch = i64::from(epoch);
     }
 
@@ -366,7 +445,7 @@ impl FastLeaderElection {
         }
         if received.vote.round > self.round {
             self.enter_round(now_ms, received.vote.round);
-            let own = self.initial_vote();
+            let own = self.initial_vote(now_ms);
             let better = if self.beats(&received.vote, &own) { received.vote } else { own };
             self.new_round(better);
             self.broadcast(now_ms, out);
@@ -388,15 +467,20 @@ impl FastLeaderElection {
     fn follow_later_round(&mut self, now_ms: u64, incoming: &VoteNotification, out: &mut VecDeque<ZabOutput>) {
         if incoming.state == ServerState::Looking && incoming.round > self.round {
             self.enter_round(now_ms, incoming.round);
-            self.new_round(self.initial_vote());
+            self.new_round(self.initial_vote(now_ms));
             self.broadcast(now_ms, out);
         }
     }
 
     /// Handles a FOLLOWING or LEADING notification. Joins the leader if a quorum supports it and the leader itself
-    /// reports LEADING.
-    fn on_established_vote(&mut self, from: ServerId, received: ReceivedVote) {
-        let ReceivedVote { vote, version, .. } = received;
+    /// reports LEADING, or if this server has voted for it in the round that it won.
+    fn on_established_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote) {
+        let ReceivedVote { vote, version, state } = received;
+        if self.avoided.is_some_and(|(failed, until_ms)| {
+            (failed.leader, failed.round) == (vote.leader, vote.round) && now_ms < until_ms
+        }) {
+            return;
+        }
         if vote.round == self.round {
             self.received.insert(from, received.clone());
         }
@@ -412,7 +496,9 @@ impl FastLeaderElection {
         // The pending configuration in this log may never have been activated, so its quorum is not required.
         let any_round = self.quorums.is_active_met(|id| self.settled_votes.get(&id).is_some_and(follows))
             && self.leads(&self.settled_votes, &vote);
-        if same_round || any_round {
+        // In a partial partition, only the winner may receive the votes of a quorum.
+        let has_won = (state, from, vote.round) == (ServerState::Leading, self.vote.leader, self.round);
+        if same_round || any_round || has_won {
             self.joined = Some(vote);
         }
     }
@@ -444,17 +530,40 @@ impl FastLeaderElection {
         }
     }
 
-    fn decision_ms(&self) -> Option<u64> {
-        if self.joined.is_some() {
-            return Some(self.not_before_ms);
+    /// Returns the time at which the election ends and the winning vote, unless further votes change them.
+    fn outcome(&self) -> Option<(u64, ElectionVote)> {
+        if let Some(joined) = self.joined {
+            return Some((self.not_before_ms, joined));
         }
-        let since = self.quorum_since_ms?;
+        let Some(since) = self.quorum_since_ms else { return self.unsupported_leader() };
+        // A fallback candidate may not receive the votes that this server has. Wait until it reports LEADING.
+        if self.vote.is_fallback() && self.vote.leader != self.me {
+            return None;
+        }
         let agrees = |id: &ServerId| self.received.get(id).is_some_and(|received| received.vote == self.vote);
         let is_lost = |id: &ServerId| self.had_leader && self.unreachable.contains(id);
         let all = self.quorums.voters().iter().all(|id| agrees(id) || is_lost(id));
         // Once all reachable voters agree, no better vote can arrive, so skip `finalizeWait`.
         let wait = if all { 0 } else { self.min_resend_ms };
-        Some(self.not_before_ms.max(since + wait))
+        Some((self.not_before_ms.max(since + wait), self.vote))
+    }
+
+    /// Returns a server that reports LEADING without a visible quorum, and when to join it. It may have lost its
+    /// voters, or this server may not reach them. This server joins only if it sees no quorum for a new election.
+    fn unsupported_leader(&self) -> Option<(u64, ElectionVote)> {
+        if !self.has_history() || self.fallback.is_quorum_looking() {
+            return None;
+        }
+        let leaders = self.settled_votes.iter().filter(|(id, received)| {
+            received.state == ServerState::Leading && received.vote.leader == **id && !self.is_unreachable(**id)
+        });
+        let vote = leaders.map(|(_, received)| received.vote).max_by_key(|vote| vote.round)?;
+        Some((self.not_before_ms.max(self.began_ms + self.fallback.min_turn_ms), vote))
+    }
+
+    /// Returns when to abandon the current round, unless it is about to end.
+    fn round_deadline_ms(&self) -> Option<u64> {
+        self.fallback.round_deadline_ms(self.quorums.voters().len()).filter(|_| self.outcome().is_none())
     }
 
     /// Returns whether `vote` ranks above `than`: by epoch, then zxid, then server id. A candidate that may not lead
@@ -467,6 +576,7 @@ impl FastLeaderElection {
     /// Enters `round`. A server that votes only in the pending configuration is a candidate only in even rounds and for
     /// a limited time, because members without the reconfiguration do not recognize it and may be needed for a quorum.
     fn enter_round(&mut self, now_ms: u64, round: i64) {
+        self.fallback.abandon_round(now_ms, &self.vote, self.vote.leader == self.me);
         self.round = round;
         let is_temporary_candidate = self.candidacy == Candidacy::AlternateRounds && self.is_candidate_round();
         self.withdraw_at_ms = is_temporary_candidate.then(|| now_ms + CANDIDACY_TIMEOUT_FACTOR * self.min_resend_ms);
@@ -478,11 +588,12 @@ impl FastLeaderElection {
 
     /// Returns the initial vote for a round: this server's own if it is a candidate. A server without history always
     /// sends its own vote, whose zxid is `NO_HISTORY`.
-    fn initial_vote(&self) -> ElectionVote {
+    fn initial_vote(&self, now_ms: u64) -> ElectionVote {
+        let ranked = ElectionVote { peer_epoch: self.own.peer_epoch + self.fallback.rank(now_ms), ..self.own };
         match self.candidacy {
             _ if !self.has_history() => self.own,
-            Candidacy::Always => self.own,
-            Candidacy::AlternateRounds if self.is_candidate_round() => self.own,
+            Candidacy::Always => ranked,
+            Candidacy::AlternateRounds if self.is_candidate_round() => ranked,
             _ if self.is_voter => self.withdrawal_vote(),
             _ => NO_VOTE,
         }
@@ -526,6 +637,70 @@ impl FastLeaderElection {
         let notification =
             VoteNotification { state, leader, zxid, round, peer_epoch, version, config: self.config.clone() };
         out.push_back(ZabOutput::Notify { to, notification });
+    }
+}
+
+/// The time between the end of an election and an established leader.
+impl FastLeaderElection {
+    /// Notifies the voters if this server has won with a fallback vote, because they wait for that.
+    pub(super) fn announce_victory(&self, out: &mut VecDeque<ZabOutput>) {
+        if self.vote.leader == self.me && self.vote.is_fallback() {
+            tracing::warn!("earlier elections produced no leader; trying to lead. Check the network between members");
+            for to in self.quorums.voters().into_iter().filter(|to| *to != self.me) {
+                self.send_vote(to, ServerState::Leading, out);
+            }
+        }
+    }
+
+    /// Returns the time that a candidate has to win a round, in milliseconds.
+    pub(super) fn turn_ms(&self) -> u64 {
+        self.fallback.turn_ms(self.quorums.voters().len())
+    }
+
+    /// Returns the time that a quorum has to connect to the elected server, in milliseconds.
+    pub(super) fn join_timeout_ms(&self) -> u64 {
+        self.fallback.join_timeout_ms(&self.vote, self.quorums.voters().len())
+    }
+
+    pub(super) fn is_leader_confirmed(&self) -> bool {
+        self.leader_status == LeaderStatus::Confirmed
+    }
+
+    fn set_leader_confirmed(&mut self, is_confirmed: bool) {
+        if is_confirmed != self.is_leader_confirmed() {
+            self.leader_status = if is_confirmed { LeaderStatus::Confirmed } else { LeaderStatus::Unknown };
+        }
+    }
+
+    pub(super) fn should_query_leader(&self) -> bool {
+        self.leader_status == LeaderStatus::Unknown
+    }
+
+    /// Repeats this server's vote to the elected server, which replies with its state if its election has ended.
+    pub(super) fn query_leader(&mut self, out: &mut VecDeque<ZabOutput>) {
+        self.leader_status = LeaderStatus::Queried;
+        self.send_vote(self.vote.leader, ServerState::Looking, out);
+    }
+
+    /// Ignores reports of the last winner's victory until `until_ms`.
+    pub(super) fn avoid_leader(&mut self, until_ms: u64) {
+        self.avoided = Some((self.vote, until_ms));
+    }
+
+    pub(super) fn count_timeout(&mut self) {
+        self.fallback.count_timeout();
+    }
+
+    /// Records that this server's role ended before the leader was established.
+    pub(super) fn on_role_failed(&mut self) {
+        if self.vote.leader == self.me {
+            self.fallback.on_own_failure(&self.vote);
+        }
+    }
+
+    /// Makes this server lose the next election to any other candidate.
+    pub(super) fn yield_turn(&mut self) {
+        self.fallback.yield_turn();
     }
 }
 

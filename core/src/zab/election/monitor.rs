@@ -2,8 +2,10 @@
 //! wrong port and a stopped member all look the same from here. Does not affect the election.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use crate::zab::ServerId;
+use crate::zab::quorum::RequiredQuorums;
 
 /// How long an election runs before the first warning, in milliseconds. The resend backoff has grown by then.
 const FIRST_WARNING_DELAY_MS: u64 = 5_000;
@@ -15,7 +17,39 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 pub(super) struct ElectionMonitor {
     /// Peers that have sent a notification on their current connection.
     responsive: BTreeSet<ServerId>,
+    /// Peers whose last notification in this election showed that they may have lost data.
+    without_history: BTreeSet<ServerId>,
     next_report_ms: u64,
+}
+
+/// The voters that cannot help to elect a leader. `Display` explains the situation to the operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingVotes {
+    /// The voters that may have lost data.
+    pub without_history: Vec<ServerId>,
+    /// The other voters that have sent no notification.
+    pub silent: Vec<ServerId>,
+    /// Whether the voters that are not known to have lost data could form a quorum.
+    pub is_quorum_possible: bool,
+}
+
+impl fmt::Display for MissingVotes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "members {:?} may have lost acknowledged writes and do not vote", self.without_history)?;
+        if !self.silent.is_empty() {
+            write!(f, ", and members {:?} do not respond and may have the only copy", self.silent)?;
+        }
+        let advice = match (self.is_quorum_possible, self.silent.is_empty()) {
+            (true, true) => return Ok(()),
+            (true, false) => "Start or reconnect them. Only if that is impossible",
+            (false, _) => "Too few intact members remain for a quorum. Start every member that can run. Then",
+        };
+        write!(
+            f,
+            ". {advice}, run `menagerie accept-loss zoo.cfg` on one damaged member at a time, starting with the one \
+             that has the most data left"
+        )
+    }
 }
 
 /// The number of voters, and the voters that have sent no notification.
@@ -36,6 +70,33 @@ impl ElectionMonitor {
 
     pub(super) fn on_link_down(&mut self, peer: ServerId) {
         self.responsive.remove(&peer);
+    }
+
+    pub(super) fn set_history_lost(&mut self, peer: ServerId, is_lost: bool) {
+        if is_lost {
+            self.without_history.insert(peer);
+        } else {
+            self.without_history.remove(&peer);
+        }
+    }
+
+    /// Forgets which peers had lost data, because they now sync with the leader.
+    pub(super) fn on_established(&mut self) {
+        self.without_history.clear();
+    }
+
+    /// Returns the voters that cannot help to elect a leader, if any voter is known to have lost its history.
+    pub(super) fn missing_votes(
+        &self,
+        me: ServerId,
+        has_history: bool,
+        quorums: &RequiredQuorums,
+    ) -> Option<MissingVotes> {
+        let is_lost = |id: ServerId| if id == me { !has_history } else { self.without_history.contains(&id) };
+        let (without_history, mut silent): (Vec<_>, Vec<_>) = quorums.voters().into_iter().partition(|id| is_lost(*id));
+        silent.retain(|id| *id != me && !self.responsive.contains(id));
+        let is_quorum_possible = quorums.are_met(|id| !is_lost(id));
+        (!without_history.is_empty()).then_some(MissingVotes { without_history, silent, is_quorum_possible })
     }
 
     /// Returns a report if a warning is due.

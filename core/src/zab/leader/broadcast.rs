@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use super::{DisconnectReason, Leader, LeaderPhase};
+use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage, ReadRequest};
 use crate::wire::Zxid;
-use crate::wire::quorum::ZabPacket;
+use crate::wire::quorum::{DigestMessage, PROBE_SESSION, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
 
@@ -55,14 +55,30 @@ impl Leader {
                 if let Some(touches) = touches.filter(|touches| !touches.is_empty()) {
                     core.emit(ZabOutput::SessionsTouched(touches));
                 }
+                self.on_ping_reply(core, link);
                 Ok(())
             }
             ZabPacket::Request(request) => {
                 core.emit(ZabOutput::ForwardedRequest { link, request });
                 Ok(())
             }
+            ZabPacket::Revalidate { session: PROBE_SESSION, .. } => {
+                if let Some(learner) = self.learners.get_mut(&link) {
+                    learner.pings.has_probed = true;
+                }
+                self.request_read(core, ReadRequest::Probe(Some(link)));
+                Ok(())
+            }
             ZabPacket::Revalidate { session, timeout_ms } => {
                 core.emit(ZabOutput::RevalidateSession { link, session, timeout_ms });
+                Ok(())
+            }
+            ZabPacket::Digest { zxid, message: DigestMessage::Report(vote) } => {
+                self.on_digest_vote(core, Some(link), zxid, vote);
+                Ok(())
+            }
+            ZabPacket::Digest { message: DigestMessage::Mismatch, .. } => {
+                self.compare_digests_soon(core);
                 Ok(())
             }
             // ZooKeeper also ignores unexpected packets here.
@@ -74,6 +90,9 @@ impl Leader {
     /// acknowledge each older transaction they received in a DIFF.
     fn on_ack(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId, zxid: Zxid) -> Result<(), DisconnectReason> {
         if zxid.counter() == 0 {
+            if let Some(learner) = self.learners.get_mut(&link) {
+                learner.pings.is_counted = learner.stage == LearnerHandlerStage::Active;
+            }
             return Ok(());
         }
         if zxid > self.broadcast.last_proposed() {
@@ -119,17 +138,14 @@ impl Leader {
             core.members.is_reconfig_at(zxid).then(|| core.members.designate(zxid, |id| self.broadcast.acked(id)));
         self.designated.extend(designated.map(|designated| (zxid, designated)));
         self.retain_unsent_entries(core);
+        self.confirm_reads_before(core, zxid);
         core.commit(zxid);
+        self.complete_local_syncs(core);
         self.feed_all(core);
         if let Some(designated) = designated {
             self.broadcast.set_quorums(core.members.quorums());
             self.handover = (designated != core.config.server_id).then_some(designated);
         }
-    }
-
-    /// Replies to a forwarded `sync` after the learner has been sent the commits of all proposals made so far.
-    pub(in crate::zab) fn answer_sync(&mut self, core: &mut PeerCore, link: LinkId) {
-        self.defer_reply(core, link, core.log.last(), ZabPacket::Sync);
     }
 
     /// Replies to a session revalidation after the learner has been sent all commits so far. Otherwise the learner
@@ -142,7 +158,6 @@ impl Leader {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests may panic")]
-    use super::super::LearnerHandlerStage;
     use super::*;
     use crate::zab::ZabConfig;
     use crate::zab::epoch::Epochs;
@@ -171,7 +186,7 @@ mod tests {
     fn a_sync_between_two_writes_is_answered_between_their_commits() {
         let (mut core, mut leader) = established_leader();
         let first = leader.propose(&mut core, &Bytes::from_static(b"first")).unwrap();
-        leader.answer_sync(&mut core, LINK);
+        leader.request_read(&mut core, ReadRequest::Sync(Some(LINK)));
         let second = leader.propose(&mut core, &Bytes::from_static(b"second")).unwrap();
         core.outputs.clear();
         leader.record_ack(&mut core, 1, second, 0);

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage};
+use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
+use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::PeerCore;
 use crate::zab::epoch::NO_HISTORY;
-use crate::zab::{LinkId, RoleExitReason, ZabOutput};
+use crate::zab::{LinkId, RoleExitReason, ServerId, ZabOutput};
 
 /// The accepted epoch (-1) reported by a ZooKeeper member that has lost all its data.
 const NO_ACCEPTED_EPOCH: Zxid = Zxid::new(u32::MAX, 0);
@@ -50,6 +50,12 @@ impl Leader {
         if let Some(learner) = self.learners.get_mut(&link) {
             (learner.id, learner.observer, learner.stage) = (info.server_id, observer, LearnerHandlerStage::Registered);
             learner.members_version = info.config_version;
+            let has_flag = |flag: i32| core.config.compares_digests && info.protocol_version & flag != 0;
+            learner.compares_digests = has_flag(version_flags::COMPARES_DIGESTS);
+            if has_flag(version_flags::DISPUTES_LEADER) {
+                core.tree.set_disputed(info.server_id, true);
+            }
+            learner.offers_history = is_voter && info.protocol_version & version_flags::OFFERS_HISTORY != 0;
         }
         if let LeaderPhase::Discovery { accepted: known, highest } = &mut self.phase {
             *highest = accepted.max(*highest);
@@ -103,9 +109,10 @@ impl Leader {
     fn send_leader_info(&mut self, core: &mut PeerCore, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link) {
             learner.stage = LearnerHandlerStage::EpochProposed;
+            let flags = if learner.compares_digests { version_flags::COMPARES_DIGESTS } else { 0 };
             core.send(
                 link,
-                ZabPacket::LeaderInfo { zxid: Zxid::new(self.epoch, 0), protocol_version: PROTOCOL_VERSION },
+                ZabPacket::LeaderInfo { zxid: Zxid::new(self.epoch, 0), protocol_version: PROTOCOL_VERSION | flags },
             );
         }
     }
@@ -123,7 +130,13 @@ impl Leader {
             // The leader's history must include every transaction held by any member of the quorum.
             let own = (core.epochs.current() as i32, core.log.last());
             if (current, last) > own {
-                return Err("learner's history is more recent than the leader's");
+                if !learner.offers_history || learner.members_version > core.members.current().version {
+                    return Err("learner's history is more recent than the leader's");
+                }
+                // Keep the learner without counting it. If no quorum forms without it, its history is copied.
+                (learner.newer_history, learner.stage) =
+                    (Some((current, last)), LearnerHandlerStage::EpochAcked { last });
+                return Ok(());
             }
             // Do not count a member that lost its data: transactions it acknowledged may now exist only on members that
             // have not accepted the epoch yet.
@@ -131,12 +144,48 @@ impl Leader {
                 accepted_by.insert(learner.id, last);
             }
         }
+        // The learner votes again once it has the committed history. If its old ACKs still counted, a proposal could
+        // commit that the next quorum does not have.
+        if self.broadcast.withdraw_acks_after(learner.id, last) {
+            tracing::warn!(learner = learner.id, %last, "learner no longer reports transactions that it acknowledged");
+        }
+        if last == NO_HISTORY {
+            // The learner has given up the tree that differed.
+            core.tree.set_disputed(learner.id, false);
+        }
         learner.stage = LearnerHandlerStage::EpochAcked { last };
         self.end_discovery(core);
         if matches!(self.phase, LeaderPhase::Synchronization | LeaderPhase::Broadcast) {
             self.synchronize(core, now_ms, link);
         }
         Ok(())
+    }
+
+    /// Returns the learner with the most recent history, if a quorum would accept the epoch once the leader has it.
+    pub(in crate::zab) fn history_donor(&self, core: &PeerCore) -> Option<(LinkId, ServerId)> {
+        let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase else { return None };
+        let newer = || self.learners.iter().filter(|(_, learner)| learner.newer_history.is_some());
+        let (link, best) = newer().max_by_key(|(_, learner)| learner.newer_history)?;
+        let would_accept = |id| accepted_by.contains_key(&id) || newer().any(|(_, learner)| learner.id == id);
+        core.members.quorums().are_met(would_accept).then_some((*link, best.id))
+    }
+
+    /// Records whether the connected voters can still establish this leader.
+    pub(in crate::zab) fn track_quorum(&mut self, core: &PeerCore, now_ms: u64) {
+        let can_count = |learner: &LearnerHandler| match (&self.phase, learner.stage) {
+            (_, LearnerHandlerStage::Unidentified) => false,
+            (LeaderPhase::AwaitingEpochAcks { accepted_by }, LearnerHandlerStage::EpochAcked { .. }) => {
+                accepted_by.contains_key(&learner.id)
+            }
+            _ => true,
+        };
+        let is_present = |id| self.learners.values().any(|learner| learner.id == id && can_count(learner));
+        let has_quorum = core.members.quorums().are_met(|id| id == core.config.server_id || is_present(id));
+        self.quorum_missing_since_ms = (!has_quorum).then(|| self.quorum_missing_since_ms.unwrap_or(now_ms));
+    }
+
+    pub(in crate::zab) fn quorum_missing_since_ms(&self) -> Option<u64> {
+        self.quorum_missing_since_ms.filter(|_| !self.is_established())
     }
 
     /// Ends discovery if a quorum has accepted the epoch. From then on no older leader can commit, and this leader's

@@ -1,14 +1,14 @@
 //! Per-learner send state and flow control on the leader.
 //!
 //! Each learner has its own cursor in the log and is sent transactions as fast as its connection accepts them: from
-//! memory, or from the on-disk log if it is further behind. A slow learner therefore uses little leader memory, does
-//! not delay other learners, and is not disconnected just for lagging.
+//! memory, or from the on-disk log if it is further behind. A slow learner therefore uses little leader memory and does
+//! not delay other learners.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::ZabPacket;
+use crate::wire::quorum::{DigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::LogEntry;
 use crate::zab::{LinkId, ServerId, ZabOutput};
@@ -22,12 +22,14 @@ pub(super) struct LearnerFeed {
     /// The last zxid that the learner already had or has been sent.
     pub(super) sent: Zxid,
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
-    last_commit_sent: Zxid,
+    pub(super) last_commit_sent: Zxid,
     inflight: InflightBytes,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
-    /// Replies held back until the commit of the paired zxid has been sent, oldest first.
+    /// Replies held back until the commit of the paired zxid has been sent, in zxid order.
     deferred_replies: VecDeque<(Zxid, ZabPacket)>,
+    /// The zxid whose commit must be directly followed by a request for the learner's digest.
+    digest_request: Option<Zxid>,
 }
 
 impl LearnerFeed {
@@ -92,6 +94,7 @@ impl Leader {
         if let Some(learner) = self.learners.get_mut(&link) {
             learner.feed(core, link, &context);
         }
+        self.activate_if_ready(core, core.now_ms, link);
     }
 
     /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
@@ -121,14 +124,16 @@ impl Leader {
         else {
             return;
         };
-        learner.feed.deferred_replies.push_back((after, packet));
+        let replies = &mut learner.feed.deferred_replies;
+        replies.insert(replies.partition_point(|(earlier, _)| *earlier <= after), (after, packet));
         learner.send_due_replies(core, link);
     }
 
     /// Returns the number of forwarded `sync` requests that await a reply.
     pub(super) fn pending_syncs(&self) -> usize {
         let deferred_replies = self.learners.values().flat_map(|learner| &learner.feed.deferred_replies);
-        deferred_replies.filter(|(_, packet)| matches!(packet, ZabPacket::Sync)).count()
+        let confirmed = deferred_replies.filter(|(_, packet)| matches!(packet, ZabPacket::Sync)).count();
+        confirmed + self.reads.unconfirmed_forwarded_syncs()
     }
 
     /// Asks the log window to retain the entries that some learner has not been sent yet.
@@ -238,8 +243,17 @@ impl LearnerHandler {
         }
     }
 
+    /// Asks for the learner's digest at the committed `zxid`, as soon as that commit has been sent.
+    pub(super) fn request_digest(&mut self, core: &mut PeerCore, link: LinkId, zxid: Zxid) {
+        self.feed.digest_request = Some(zxid);
+        self.send_due_replies(core, link);
+    }
+
     fn send_due_replies(&mut self, core: &mut PeerCore, link: LinkId) {
         let last_commit_sent = self.feed.last_commit_sent;
+        if let Some(zxid) = self.feed.digest_request.take_if(|zxid| *zxid <= last_commit_sent) {
+            core.send(link, ZabPacket::Digest { zxid, message: DigestMessage::Request });
+        }
         while let Some((_, packet)) = self.feed.deferred_replies.pop_front_if(|(after, _)| *after <= last_commit_sent) {
             core.send(link, packet);
         }

@@ -17,7 +17,7 @@ impl Leader {
     /// not a transaction, so it cannot be found in a log.
     pub(super) fn may_read_history(&self, core: &PeerCore, id: ServerId, last: Zxid) -> bool {
         core.config.reads_history
-            && !core.config.force_snapshot_sync
+            && !core.forces_snapshots()
             && last != NO_HISTORY
             && last.counter() != 0
             && last < core.log.base()
@@ -41,12 +41,14 @@ impl Leader {
         core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
-        entries: Vec<LogEntry>,
+        mut entries: Vec<LogEntry>,
     ) {
         let zxid = core.history_end(self.is_established());
         let context =
             FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
+        let starts_with_shared = entries.first().is_some_and(|first| first.zxid == learner.feed.sent);
+        let fingerprint = starts_with_shared.then(|| entries.remove(0).fingerprint());
         if !is_contiguous(learner.feed.sent, &entries, core.log.base()) {
             return self.on_no_history(core, now_ms, link);
         }
@@ -59,7 +61,7 @@ impl Leader {
                 after = %learner.feed.sent,
                 "syncing learner from the on-disk log"
             );
-            core.send(link, ZabPacket::Diff { zxid });
+            core.send(link, ZabPacket::Diff { zxid, fingerprint });
         }
         for entry in entries {
             learner.send_entry(core, link, entry, &context);

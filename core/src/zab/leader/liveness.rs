@@ -2,7 +2,6 @@
 
 use super::{Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::ZabPacket;
 use crate::zab::core::PeerCore;
 use crate::zab::{RoleExitReason, ServerId};
 
@@ -24,12 +23,17 @@ impl Leader {
             self.ping_at_ms = now_ms + core.config.tick_ms / 2;
             self.disconnect_slow_learners(core, now_ms);
             for link in self.links_where(LearnerHandler::is_in_broadcast) {
-                core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });
+                self.send_ping(core, link);
             }
+            // A reconfiguration may have changed the quorum that the requests need.
+            self.advance_reads(core);
+            self.check_own_disk(core, now_ms)?;
         }
         for link in self.links_where(|learner| now_ms >= learner.timeout_at_ms) {
             self.disconnect_learner(core, link, "learner sent nothing within initLimit or syncLimit");
+            self.check_at_ms = now_ms;
         }
+        self.advance_digest_rounds(core);
         if self.is_established() && now_ms >= self.check_at_ms {
             self.check_at_ms = now_ms + core.config.tick_ms;
             self.check_quorum(core, now_ms)?;
@@ -38,7 +42,7 @@ impl Leader {
     }
 
     /// Disconnects learners with an ACK overdue by `syncLimit`. A learner with a stalled disk would otherwise block its
-    /// clients' writes forever.
+    /// clients' writes forever. Also disconnects ZooKeeper learners that lag by `syncLimit`, so that they stop serving.
     fn disconnect_slow_learners(&mut self, core: &mut PeerCore, now_ms: u64) {
         let limit = core.config.sync_ms();
         let slow = self.links_where(|learner| {
@@ -48,6 +52,30 @@ impl Leader {
         for link in slow {
             self.disconnect_learner(core, link, "learner did not acknowledge a proposal within syncLimit");
         }
+        let committed = core.log.delivered();
+        let lagging: Vec<_> = (self.learners.iter_mut())
+            .filter_map(|(link, learner)| learner.pings.sample_lag(committed, now_ms, limit).then_some(*link))
+            .collect();
+        for link in lagging {
+            self.disconnect_learner(core, link, "learner is more than syncLimit behind");
+        }
+    }
+
+    /// Steps down if commits are paused for the leader's own disk, and that disk is a tick behind a quorum of
+    /// followers. As a follower, this member delays no commit.
+    fn check_own_disk(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
+        if !self.is_established() || !core.is_disk_backlog_full() {
+            self.disk_lag = None;
+            return Ok(());
+        }
+        let own = self.broadcast.acked(core.config.server_id);
+        let (zxid, since_ms) =
+            self.disk_lag.filter(|(zxid, _)| own < *zxid).unwrap_or((self.broadcast.last_proposed(), None));
+        let is_ahead = core.members.quorums().are_met(|id| self.has_synced(id) && self.broadcast.acked(id) >= zxid);
+        let since_ms = is_ahead.then(|| since_ms.unwrap_or(now_ms));
+        self.disk_lag = Some((zxid, since_ms));
+        let is_too_slow = since_ms.is_some_and(|since_ms| now_ms >= since_ms + core.config.tick_ms);
+        if is_too_slow { Err(RoleExitReason::DiskTooSlow) } else { Ok(()) }
     }
 
     /// Records that a voter has started a later election round. Steps down if the leader is not established and the
@@ -56,7 +84,8 @@ impl Leader {
     pub(in crate::zab) fn on_voter_defected(&mut self, core: &PeerCore, voter: ServerId) -> Result<(), RoleExitReason> {
         self.defectors.insert(voter);
         let quorum_possible = core.members.quorums().are_met(|id| !self.defectors.contains(&id));
-        if self.is_established() || quorum_possible { Ok(()) } else { Err(RoleExitReason::VotersDefected) }
+        let may_continue = self.is_established() || self.is_donor() || quorum_possible;
+        if may_continue { Ok(()) } else { Err(RoleExitReason::VotersDefected) }
     }
 
     /// Steps down if the leader has lost its quorum, since another leader may be about to be elected.

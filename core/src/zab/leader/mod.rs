@@ -10,10 +10,12 @@
 //! ```
 
 mod broadcast;
+mod digests;
 mod discovery;
 mod feed;
 mod history;
 mod liveness;
+mod read_index;
 mod synchronization;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +25,12 @@ use super::core::PeerCore;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
+use digests::DigestRounds;
 use feed::LearnerFeed;
+use read_index::{LearnerPings, ReadIndex};
 
 pub use liveness::LearnerStats;
+pub(super) use read_index::ReadRequest;
 
 /// A learner's progress through discovery and sync, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +70,17 @@ struct LearnerHandler {
     acked: Zxid,
     /// The start of the current wait for an ACK, or `None` if no ACK is outstanding.
     awaiting_ack_since_ms: Option<u64>,
+    /// The last zxid whose effects the learner's fuzzy snapshot may contain. UPTODATE must follow its commit.
+    fuzzy_through: Zxid,
+    /// Whether the learner exchanges DIGEST packets.
+    compares_digests: bool,
+    /// Whether the learner waits for a snapshot that the leader withholds because its tree is disputed.
+    is_snapshot_withheld: bool,
+    pings: LearnerPings,
+    /// Whether the learner sends its history on request.
+    offers_history: bool,
+    /// The learner's `currentEpoch` and last zxid, if they are ahead of the leader's during discovery.
+    newer_history: Option<(i32, Zxid)>,
 }
 
 impl LearnerHandler {
@@ -115,6 +131,8 @@ enum LeaderPhase {
     },
     Synchronization,
     Broadcast,
+    /// This member is not a leader. It only sends its history to the elected server: see [`super::join`].
+    Donating,
 }
 
 /// The reason for disconnecting a learner. Other learners are unaffected.
@@ -133,12 +151,19 @@ pub(super) struct Leader {
     /// Learners that could not be synced from the on-disk log and need a snapshot.
     needs_snapshot: BTreeSet<ServerId>,
     broadcast: ProposalTracker,
+    digests: DigestRounds,
     /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
     /// The last time at which a quorum was synced.
     had_quorum_ms: u64,
     /// The successor, if a committed reconfiguration designated another server as leader.
     handover: Option<ServerId>,
+    reads: ReadIndex,
+    /// Before the leader is established: the time since which the connected voters have not been a quorum.
+    quorum_missing_since_ms: Option<u64>,
+    /// While the disk backlog is full: a proposal that is not durable locally, and the time since which it has been
+    /// durable on a quorum of followers.
+    disk_lag: Option<(Zxid, Option<u64>)>,
     phase_deadline_ms: u64,
     ping_at_ms: u64,
     check_at_ms: u64,
@@ -150,6 +175,7 @@ impl Leader {
         let known = BTreeMap::from([(core.config.server_id, accepted)]);
         let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Discovery { accepted: known, highest: accepted });
         leader.choose_epoch(core);
+        leader.track_quorum(core, now_ms);
         leader
     }
 
@@ -163,9 +189,13 @@ impl Leader {
             defectors: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             broadcast: ProposalTracker::new(core.log.last()),
+            digests: DigestRounds::default(),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,
+            reads: ReadIndex::default(),
+            quorum_missing_since_ms: None,
+            disk_lag: None,
             phase_deadline_ms: now_ms + core.config.init_ms(),
             ping_at_ms: now_ms + core.config.tick_ms / 2,
             check_at_ms: now_ms + core.config.tick_ms,
@@ -180,6 +210,24 @@ impl Leader {
         leader.epoch = core.log.last().epoch();
         leader.synced_members.insert(core.config.server_id);
         leader
+    }
+
+    /// Starts sending this member's log and `currentEpoch` to server `id`, whose log ends at `last`.
+    pub(super) fn donor(core: &mut PeerCore, now_ms: u64, (id, link): (ServerId, LinkId), last: Zxid) -> Self {
+        let mut donor = Self::in_phase(core, now_ms, LeaderPhase::Donating);
+        (donor.epoch, donor.phase_deadline_ms) = (core.epochs.current(), u64::MAX);
+        donor.on_accepted(core, now_ms, link);
+        if let Some(recipient) = donor.learners.get_mut(&link) {
+            (recipient.id, recipient.observer, recipient.stage) = (id, false, LearnerHandlerStage::EpochAcked { last });
+            // The recipient asks only if its active configuration is at least as recent as this member's.
+            recipient.members_version = core.members.current().version;
+        }
+        donor.synchronize(core, now_ms, link);
+        donor
+    }
+
+    pub(super) fn is_donor(&self) -> bool {
+        matches!(self.phase, LeaderPhase::Donating)
     }
 
     pub(super) fn is_standalone(&self) -> bool {
@@ -221,6 +269,12 @@ impl Leader {
             feed: LearnerFeed::default(),
             acked: Zxid::ZERO,
             awaiting_ack_since_ms: None,
+            fuzzy_through: Zxid::ZERO,
+            compares_digests: false,
+            is_snapshot_withheld: false,
+            pings: LearnerPings::default(),
+            offers_history: false,
+            newer_history: None,
         };
         self.learners.insert(link, learner);
     }

@@ -46,7 +46,7 @@ impl Leader {
                 return self.synchronize(core, now_ms, link);
             }
             SyncPlan::Trunc { to: history_end }
-        } else if core.config.force_snapshot_sync && last <= core.log.delivered() {
+        } else if core.forces_snapshots() && last <= core.log.delivered() {
             SyncPlan::Snap
         } else {
             plan(&core.log, last)
@@ -62,11 +62,27 @@ impl Leader {
             );
         }
         let by_snapshot = plan == SyncPlan::Snap;
+        if by_snapshot && core.is_tree_disputed() {
+            return self.withhold_snapshot(link);
+        }
         if !self.may_start_sync(core, link, by_snapshot) {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
-        let after = open_sync(core, (id, link), plan, history_end);
+        let after = open_sync(core, (id, link), plan, last, history_end);
         self.begin_feed(core, link, after, by_snapshot);
+    }
+
+    /// Leaves a learner waiting until the dispute about this leader's tree ends, or the learner times out.
+    fn withhold_snapshot(&mut self, link: LinkId) {
+        if let Some(handler) = self.learners.get_mut(&link)
+            && !std::mem::replace(&mut handler.is_snapshot_withheld, true)
+        {
+            tracing::warn!(
+                learner = handler.id,
+                "withholding a snapshot: this leader's tree differs from another member's, and no quorum has \
+                 confirmed it"
+            );
+        }
     }
 
     /// Returns whether the concurrent sync limit allows this learner to start a sync of the given kind. Every sync
@@ -105,11 +121,15 @@ impl Leader {
         if zxid != Zxid::new(self.epoch, 0) {
             return Err("learner acknowledged NEWLEADER with the wrong epoch");
         }
+        if handler.is_syncing(true) {
+            // The tree kept changing while the snapshot was read, but only by transactions that are committed by now.
+            handler.fuzzy_through = core.log.delivered();
+        }
         handler.stage = LearnerHandlerStage::Synced;
         self.synced_members.insert(handler.id);
         self.needs_snapshot.remove(&handler.id);
         if matches!(self.phase, LeaderPhase::Broadcast) {
-            self.activate(core, now_ms, link);
+            self.activate_if_ready(core, now_ms, link);
         } else {
             self.try_establish(core, now_ms);
         }
@@ -130,31 +150,47 @@ impl Leader {
         self.had_quorum_ms = now_ms;
         core.emit(ZabOutput::RoleChanged(ZabRole::Leading { epoch: self.epoch }));
         for link in self.links_where(|handler| handler.stage == LearnerHandlerStage::Synced) {
-            self.activate(core, now_ms, link);
+            self.activate_if_ready(core, now_ms, link);
         }
+        self.advance_digest_rounds(core);
     }
 
-    fn activate(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
-        if let Some(handler) = self.learners.get_mut(&link) {
-            handler.stage = LearnerHandlerStage::Active;
-            let awaits_ack = !handler.observer && handler.feed.sent > core.log.delivered();
-            handler.awaiting_ack_since_ms = awaits_ack.then_some(now_ms);
-            core.send(link, ZabPacket::UpToDate);
-        }
+    /// Sends UPTODATE to a synced learner, once it has been sent every commit that its snapshot may reflect. Flow
+    /// control can delay these commits, and the learner must not serve a tree that no member ever had.
+    pub(super) fn activate_if_ready(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+        let is_ready = |handler: &LearnerHandler| {
+            handler.stage == LearnerHandlerStage::Synced && handler.feed.last_commit_sent >= handler.fuzzy_through
+        };
+        let is_established = self.is_established();
+        let Some(handler) = self.learners.get_mut(&link).filter(|handler| is_established && is_ready(handler)) else {
+            return;
+        };
+        handler.stage = LearnerHandlerStage::Active;
+        let awaits_ack = !handler.observer && handler.feed.sent > core.log.delivered();
+        handler.awaiting_ack_since_ms = awaits_ack.then_some(now_ms);
+        core.send(link, ZabPacket::UpToDate);
         self.record_activity(core, now_ms, link);
+        self.compare_digests_soon(core);
     }
 }
 
-/// Sends DIFF, TRUNC or SNAP. Returns the zxid after which transactions must be sent.
-fn open_sync(core: &mut PeerCore, (learner, link): (ServerId, LinkId), plan: SyncPlan, history_end: Zxid) -> Zxid {
+/// Sends DIFF, TRUNC or SNAP to a learner whose log ends at `last`. Returns the zxid after which transactions must be
+/// sent.
+fn open_sync(
+    core: &mut PeerCore,
+    (learner, link): (ServerId, LinkId),
+    plan: SyncPlan,
+    last: Zxid,
+    history_end: Zxid,
+) -> Zxid {
     tracing::info!(learner, link, ?plan, "syncing learner");
     match plan {
         SyncPlan::Diff { from } => {
-            core.send(link, ZabPacket::Diff { zxid: history_end });
+            core.send(link, ZabPacket::Diff { zxid: history_end, fingerprint: core.log.fingerprint(last) });
             from
         }
         SyncPlan::Trunc { to } => {
-            core.send(link, ZabPacket::Trunc { zxid: to });
+            core.send(link, ZabPacket::Trunc { zxid: to, fingerprint: core.log.fingerprint(to) });
             to
         }
         SyncPlan::Snap => {

@@ -3,7 +3,7 @@
 
 use super::Learner;
 use crate::wire::Zxid;
-use crate::wire::quorum::ZabPacket;
+use crate::wire::quorum::{DigestMessage, DigestVerdict, PROBE_SESSION, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
@@ -12,8 +12,10 @@ impl Learner {
     pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
             ZabPacket::Ping { zxid, .. } => self.reply_to_ping(core, zxid),
+            ZabPacket::Revalidated { session: PROBE_SESSION, .. } => core.emit(ZabOutput::ProbeAnswered),
             ZabPacket::Revalidated { session, valid } => core.emit(ZabOutput::SessionRevalidated { session, valid }),
             ZabPacket::Sync => core.emit(ZabOutput::Synced),
+            ZabPacket::Digest { zxid, message } if self.compares_digests => self.on_digest_message(core, zxid, message),
             other if self.observer => return self.observe(core, other),
             ZabPacket::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload)?,
             ZabPacket::Commit { zxid } => self.commit(core, zxid)?,
@@ -25,6 +27,19 @@ impl Learner {
             _ => {}
         }
         Ok(())
+    }
+
+    fn on_digest_message(&self, core: &mut PeerCore, zxid: Zxid, message: DigestMessage) {
+        match message {
+            DigestMessage::Request => core.emit(ZabOutput::DigestRequested { zxid }),
+            DigestMessage::Verdict(verdict) => {
+                if verdict != DigestVerdict::NotCompared {
+                    core.tree.set_disputed(self.leader, verdict == DigestVerdict::Disputed);
+                }
+                core.on_digest_verdict(zxid, verdict);
+            }
+            DigestMessage::Report(_) | DigestMessage::Mismatch => {}
+        }
     }
 
     /// Handles a COMMIT. Commits must arrive one at a time, in proposal order.

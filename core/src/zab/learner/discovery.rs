@@ -1,9 +1,9 @@
 //! The learner's discovery phase: registers with the leader and accepts its epoch. Each epoch is accepted at most once,
 //! and never one below `acceptedEpoch`.
 
-use super::{Learner, LearnerStage};
+use super::{HistoryTransfer, Learner, LearnerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
+use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::PeerCore;
 use crate::zab::epoch::{EpochVerdict, NO_HISTORY};
 use crate::zab::{LinkId, RoleExitReason};
@@ -11,9 +11,19 @@ use crate::zab::{LinkId, RoleExitReason};
 impl Learner {
     pub(super) fn register(&mut self, core: &mut PeerCore, link: LinkId) {
         let zxid = Zxid::new(core.epochs.accepted(), 0);
+        let mut protocol_version = PROTOCOL_VERSION;
+        if core.config.compares_digests {
+            protocol_version |= version_flags::COMPARES_DIGESTS;
+        }
+        if core.tree.disputes.contains(&self.leader) {
+            protocol_version |= version_flags::DISPUTES_LEADER;
+        }
+        if self.transfer == HistoryTransfer::Offered {
+            protocol_version |= version_flags::OFFERS_HISTORY;
+        }
         let info = LearnerInfo {
             server_id: core.config.server_id,
-            protocol_version: PROTOCOL_VERSION,
+            protocol_version,
             config_version: core.members.current().version,
         };
         let packet =
@@ -23,7 +33,7 @@ impl Learner {
     }
 
     pub(super) fn on_leader_info(&mut self, core: &mut PeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
-        let ZabPacket::LeaderInfo { zxid, .. } = *packet else {
+        let ZabPacket::LeaderInfo { zxid, protocol_version } = *packet else {
             return Err(RoleExitReason::Unexpected(packet.kind()));
         };
         let epoch = zxid.epoch();
@@ -39,6 +49,7 @@ impl Learner {
             }
         };
         self.epoch = epoch;
+        self.compares_digests = core.config.compares_digests && protocol_version & version_flags::COMPARES_DIGESTS != 0;
         self.stage = LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted };
         self.on_persisted(core);
         Ok(())

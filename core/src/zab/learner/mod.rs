@@ -11,7 +11,7 @@ use super::core::PeerCore;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{ForwardedRequest, ZabPacket};
+use crate::wire::quorum::{DigestMessage, ForwardedRequest, PROBE_SESSION, ZabPacket};
 
 /// The initial and maximum delay before reconnecting to the leader, in milliseconds. The delay doubles after each
 /// attempt.
@@ -45,6 +45,20 @@ enum LearnerStage {
     NewLeaderAcked,
     /// UPTODATE was received, so the leader's history is committed.
     Active,
+}
+
+/// This learner's part in a history transfer: see [`super::join`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HistoryTransfer {
+    None,
+    /// The leader may have an older log, so this learner offers its own.
+    Offered,
+    /// The leader, whose log ends at `last`, has accepted the offer.
+    Requested {
+        last: Zxid,
+    },
+    /// This member was elected, and copies the history of its peer.
+    Copying,
 }
 
 /// A transaction to acknowledge once it is durable.
@@ -81,11 +95,28 @@ pub(super) struct Learner {
     snapshot_members: Option<EnsembleConfig>,
     /// The leader designated by the last committed reconfiguration.
     pub(super) designated: Option<ServerId>,
+    /// Whether the leader has agreed to exchange DIGEST packets.
+    pub(super) compares_digests: bool,
+    transfer: HistoryTransfer,
 }
 
 impl Learner {
-    pub(super) fn new(core: &mut PeerCore, now_ms: u64, leader: ServerId) -> Self {
+    pub(super) fn new(core: &mut PeerCore, now_ms: u64, leader: ServerId, offers_history: bool) -> Self {
         core.emit(ZabOutput::Connect { leader });
+        let transfer = if offers_history { HistoryTransfer::Offered } else { HistoryTransfer::None };
+        Learner { transfer, ..Self::unconnected(core, now_ms, leader) }
+    }
+
+    /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH.
+    pub(super) fn copying(core: &mut PeerCore, now_ms: u64, donor: ServerId, link: LinkId) -> Self {
+        let mut learner = Self::unconnected(core, now_ms, donor);
+        (learner.link, learner.epoch, learner.transfer) =
+            (Some(link), core.epochs.accepted(), HistoryTransfer::Copying);
+        learner.send_ack_epoch(core, false);
+        learner
+    }
+
+    fn unconnected(core: &PeerCore, now_ms: u64, leader: ServerId) -> Self {
         Learner {
             leader,
             observer: core.members.observes(),
@@ -103,7 +134,25 @@ impl Learner {
             wants_snapshot: false,
             snapshot_members: None,
             designated: None,
+            compares_digests: false,
+            transfer: HistoryTransfer::None,
         }
+    }
+
+    /// Returns the link and the leader's last zxid if the leader has requested this member's history.
+    pub(super) fn history_request(&self) -> Option<(LinkId, Zxid)> {
+        let HistoryTransfer::Requested { last } = self.transfer else { return None };
+        Some((self.link?, last))
+    }
+
+    /// Returns whether the elected server has not yet proposed an epoch.
+    pub(super) fn awaits_leader_info(&self) -> bool {
+        !self.wants_snapshot && matches!(self.stage, LearnerStage::Connecting { .. } | LearnerStage::Registered)
+    }
+
+    /// Handles the start of a later election round on server `from`.
+    pub(super) fn on_later_round(&self, from: ServerId) -> Result<(), RoleExitReason> {
+        if from == self.leader && self.awaits_leader_info() { Err(RoleExitReason::LeaderGaveUp) } else { Ok(()) }
     }
 
     #[cfg(test)]
@@ -205,7 +254,9 @@ impl Learner {
             | LearnerStage::PersistingAcceptedEpoch { .. }
             | LearnerStage::ReceivingSnapshot { .. } => Err(RoleExitReason::Unexpected(packet.kind())),
         };
-        if let Err(reason @ RoleExitReason::TruncBelowOldestSnapshot { .. }) = result {
+        if let Err(reason @ RoleExitReason::TruncBelowOldestSnapshot { .. }) = result
+            && self.transfer != HistoryTransfer::Copying
+        {
             return self.request_snapshot(core, now_ms, reason);
         }
         result?;
@@ -299,6 +350,17 @@ impl Learner {
 
     pub(super) fn revalidate(&self, core: &mut PeerCore, session: i64, timeout_ms: i32) {
         self.send_to_leader(core, ZabPacket::Revalidate { session, timeout_ms });
+    }
+
+    pub(super) fn send_digest(&self, core: &mut PeerCore, zxid: Zxid, message: DigestMessage) {
+        if self.compares_digests {
+            self.send_to_leader(core, ZabPacket::Digest { zxid, message });
+        }
+    }
+
+    /// Asks the leader to revalidate a session that cannot exist. Any leader queues the reply behind its commits.
+    pub(super) fn probe(&self, core: &mut PeerCore) {
+        self.revalidate(core, PROBE_SESSION, 0);
     }
 
     fn send_to_leader(&self, core: &mut PeerCore, packet: ZabPacket) {

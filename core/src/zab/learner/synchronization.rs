@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::{Learner, LearnerStage, PendingAck};
+use super::{HistoryTransfer, Learner, LearnerStage, PendingAck};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -22,16 +22,42 @@ impl Learner {
             ZabPacket::Diff { .. } | ZabPacket::Trunc { .. } if !core.epochs.has_history() || self.wants_snapshot => {
                 return Err(RoleExitReason::Unexpected(packet.kind()));
             }
-            ZabPacket::Diff { .. } => self.match_up_to(core, core.log.last()),
-            ZabPacket::Trunc { zxid } => self.on_trunc(core, zxid)?,
+            ZabPacket::Diff { ref fingerprint, .. } => {
+                ensure_same_transaction(core, core.log.last(), fingerprint.as_ref())?;
+                self.match_up_to(core, core.log.last());
+            }
+            ZabPacket::Trunc { zxid, ref fingerprint } => {
+                ensure_same_transaction(core, zxid, fingerprint.as_ref())?;
+                self.on_trunc(core, zxid)?;
+            }
             ZabPacket::Snap { zxid } => {
                 self.reject_later_epoch(zxid)?;
-                ensure_keeps_committed(core, zxid)?;
+                // A leader that is not established yet may send an older snapshot, followed by the rest of its log. A
+                // member without history cannot avoid that by reporting its last zxid.
+                if core.epochs.has_history() {
+                    self.ensure_starts_after_committed(core, zxid)?;
+                }
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
+            }
+            ZabPacket::AckEpoch { zxid, .. }
+                if self.transfer == HistoryTransfer::Offered && core.epochs.has_history() =>
+            {
+                self.transfer = HistoryTransfer::Requested { last: zxid };
             }
             _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }
         Ok(())
+    }
+
+    /// Fails if a sync that immediately discards everything after `start` would drop a committed transaction.
+    ///
+    /// This does not always prove that the leader lacks the transaction. A leader starts from the state that it has
+    /// applied, which can lag behind the commits of its own epoch, or behind its log until it is established.
+    fn ensure_starts_after_committed(&self, core: &PeerCore, start: Zxid) -> Result<(), RoleExitReason> {
+        let committed = core.log.committed();
+        let may_lag = committed.epoch() == self.epoch || self.wants_snapshot;
+        ensure_keeps_committed(core, start)
+            .map_err(|reason| if may_lag { RoleExitReason::LeaderBehind { committed, at: start } } else { reason })
     }
 
     fn match_up_to(&mut self, core: &PeerCore, zxid: Zxid) {
@@ -41,9 +67,9 @@ impl Learner {
     }
 
     fn on_trunc(&mut self, core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
-        ensure_keeps_committed(core, to)?;
         if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
+                self.ensure_starts_after_committed(core, to)?;
                 truncate_log(core, to)?;
             }
             self.match_up_to(core, to);
@@ -61,7 +87,6 @@ impl Learner {
         // The leader assumes that both logs contain `to`, but this log does not. Truncate the entries that cannot be in
         // the leader's log; the next attempt reports the new last zxid.
         if let Some(before) = core.log.at_or_before(to) {
-            ensure_keeps_committed(core, before)?;
             truncate_log(core, before)?;
         }
         Err(RoleExitReason::NoCommonPosition(to))
@@ -81,6 +106,15 @@ impl Learner {
             }
             _ if self.link == Some(link) => Err(RoleExitReason::Unexpected(crate::wire::quorum::kind::SNAP)),
             _ => Ok(()),
+        }
+    }
+
+    /// Refuses the snapshot being received, unless this member's own state is not trustworthy.
+    pub(in super::super) fn snapshot_conflicts(&self, core: &PeerCore, link: LinkId) -> Result<(), RoleExitReason> {
+        if self.link == Some(link) && core.epochs.has_history() {
+            Err(RoleExitReason::ConflictingSnapshot)
+        } else {
+            Ok(())
         }
     }
 
@@ -167,7 +201,10 @@ impl Learner {
     }
 
     fn on_new_leader(&mut self, core: &mut PeerCore, zxid: Zxid, config: Option<Bytes>) -> Result<(), RoleExitReason> {
-        if zxid != Zxid::new(self.epoch, 0) {
+        // A donor sends its own `currentEpoch`.
+        let is_copying = self.transfer == HistoryTransfer::Copying;
+        let oldest = if is_copying { core.epochs.current() } else { self.epoch };
+        if zxid.counter() != 0 || !(oldest..=self.epoch).contains(&zxid.epoch()) {
             return Err(RoleExitReason::BadZxid(zxid));
         }
         self.truncate_divergent_tail(core)?;
@@ -176,7 +213,10 @@ impl Learner {
         {
             core.propose_members(members);
         }
-        let seq = core.set_current_epoch(self.epoch).max(core.disk.last_seq());
+        let seq = core.set_current_epoch(zxid.epoch()).max(core.disk.last_seq());
+        if is_copying {
+            return Err(RoleExitReason::HistoryCopied);
+        }
         self.stage = LearnerStage::PersistingCurrentEpoch { seq };
         self.on_persisted(core);
         Ok(())
@@ -219,8 +259,10 @@ impl Learner {
     }
 }
 
-/// Truncates the log after `to`. Fails if no snapshot on disk is old enough to rebuild the state at `to`.
+/// Truncates the log after `to`. Fails if that would drop a committed transaction, or if no snapshot on disk is old
+/// enough to rebuild the state at `to`.
 fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+    ensure_keeps_committed(core, to)?;
     if to < core.oldest_snapshot {
         return Err(RoleExitReason::TruncBelowOldestSnapshot { to, oldest: core.oldest_snapshot });
     }
@@ -231,8 +273,18 @@ fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
 /// Fails if ending the log at `to` would drop a committed transaction. Every legitimate leader has all committed
 /// transactions.
 fn ensure_keeps_committed(core: &PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
-    if to < core.log.committed() {
-        return Err(RoleExitReason::WouldLoseCommitted { committed: core.log.committed(), to });
+    let committed = core.log.committed();
+    // A zxid with counter 0 is not a transaction, so a leader whose log ends before it may still have everything.
+    if to < committed && committed.counter() != 0 {
+        return Err(RoleExitReason::WouldLoseCommitted { committed, to });
     }
     Ok(())
+}
+
+/// Fails if the leader's `fingerprint` of transaction `zxid` shows that the two logs belong to different histories.
+fn ensure_same_transaction(core: &PeerCore, zxid: Zxid, fingerprint: Option<&Bytes>) -> Result<(), RoleExitReason> {
+    match (core.log.fingerprint(zxid), fingerprint) {
+        (Some(own), Some(leaders)) if own != *leaders => Err(RoleExitReason::DifferentTransaction(zxid)),
+        _ => Ok(()),
+    }
 }

@@ -45,6 +45,9 @@ impl Disk for TracedDisk {
         self.record("remove", path);
         self.disk.remove(path)
     }
+    fn sync_file(&self, path: &Path) -> io::Result<()> {
+        self.disk.sync_file(path)
+    }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.record("sync", dir);
         self.disk.sync_dir(dir)

@@ -72,6 +72,7 @@ fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) 
 ///
 /// Optional keywords:
 /// - `data-lost`: the member may have lost its data.
+/// - `unconfirmed`: the member is empty, and does not know whether the ensemble is new.
 /// - `reconfig`: reconfiguration is enabled.
 /// - `force-snap`: `forceSnapshotSync` is enabled.
 /// - `disk-log`: the on-disk log can be read.
@@ -84,14 +85,13 @@ fn parse_member(line: &str) -> ZabPeer {
     let mut ensemble = String::new();
     let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");
     let (mut bytes, mut oldest_snapshot) = (Vec::new(), Zxid::ZERO);
-    let (mut reconfig_enabled, mut force_snapshot_sync, mut reads_history, mut is_data_lost) =
-        (false, false, false, false);
+    let (mut reconfig_enabled, mut force_snapshot_sync, mut reads_history, mut history) = (false, false, false, "");
     while let Some(word) = tokens.try_next() {
         match (section, word) {
             (_, "reconfig") => reconfig_enabled = true,
             (_, "force-snap") => force_snapshot_sync = true,
             (_, "disk-log") => reads_history = true,
-            (_, "data-lost") => is_data_lost = true,
+            (_, "data-lost" | "unconfirmed") => history = word,
             (_, "voters" | "observers" | "epochs" | "log") => section = word,
             (_, "limits") => (limits, section) = (Vec::new(), word),
             ("limits", limit) => limits.push(limit.parse().unwrap()),
@@ -121,8 +121,11 @@ fn parse_member(line: &str) -> ZabPeer {
     let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };
     let entries = log[1..].iter().map(entry).collect();
     let log = RecentLog::new(log[0], entries, WINDOW, usize::MAX);
-    let epochs =
-        if is_data_lost { Epochs::without_history(epochs[0]) } else { Epochs::new(epochs[0], epochs[1]).unwrap() };
+    let epochs = match history {
+        "data-lost" => Epochs::without_history(epochs[0]),
+        "unconfirmed" => Epochs::unconfirmed(),
+        _ => Epochs::new(epochs[0], epochs[1]).unwrap(),
+    };
     let recovered = RecoveredZabState { epochs, log, oldest_snapshot };
     ZabPeer::new(config, recovered, 0).unwrap()
 }

@@ -41,6 +41,10 @@ impl<'a> ScriptTokens<'a> {
         Zxid::new(self.next().parse::<i64>().unwrap() as u32, 0)
     }
 
+    fn fingerprint(&mut self) -> Option<Bytes> {
+        self.try_next().map(|word| Bytes::from(word.to_owned()))
+    }
+
     fn payload(&mut self) -> Bytes {
         Bytes::from(self.next().to_owned())
     }
@@ -86,6 +90,7 @@ pub(crate) fn input(word: &str, tokens: &mut ScriptTokens<'_>) -> ZabInput {
     match word {
         "tick" => ZabInput::Tick,
         "resign" => ZabInput::Resign,
+        "damaged" => ZabInput::Damaged { reason: "a test says so".to_owned() },
         "notification" => {
             let from = tokens.id();
             ZabInput::Notification { from, notification: notification(tokens) }
@@ -108,11 +113,13 @@ pub(crate) fn input(word: &str, tokens: &mut ScriptTokens<'_>) -> ZabInput {
             let entry = |word| LogEntry { zxid: zxid(word), payload: Bytes::from_static(b"read") };
             ZabInput::History { link, entries: std::iter::from_fn(|| tokens.try_next()).map(entry).collect() }
         }
+        "snapshot-conflicts" => ZabInput::SnapshotConflicts { link: tokens.number() },
         "snapshot" => ZabInput::SnapshotReceived { link: tokens.number() },
         "touched" => ZabInput::Touched(vec![SessionTouch { session: tokens.id(), timeout_ms: tokens.id() as i32 }]),
         "forward" => ZabInput::Forward(request(tokens)),
         "revalidate" => ZabInput::Revalidate { session: tokens.id(), timeout_ms: tokens.id() as i32 },
-        "reply-sync" => ZabInput::AnswerSync { link: tokens.number() },
+        "reply-sync" => ZabInput::AnswerSync { link: tokens.try_next().map(|link| link.parse().unwrap()) },
+        "probe" => ZabInput::Probe,
         "reply-revalidate" => ZabInput::SessionRevalidated {
             link: tokens.number(),
             session: tokens.id(),
@@ -193,8 +200,8 @@ fn packet(tokens: &mut ScriptTokens<'_>) -> ZabPacket {
             zxid: tokens.zxid(),
             current_epoch: tokens.try_next().map(|word| word.parse().unwrap()),
         },
-        "DIFF" => ZabPacket::Diff { zxid: tokens.zxid() },
-        "TRUNC" => ZabPacket::Trunc { zxid: tokens.zxid() },
+        "DIFF" => ZabPacket::Diff { zxid: tokens.zxid(), fingerprint: tokens.fingerprint() },
+        "TRUNC" => ZabPacket::Trunc { zxid: tokens.zxid(), fingerprint: tokens.fingerprint() },
         "SNAP" => ZabPacket::Snap { zxid: tokens.zxid() },
         "NEWLEADER" => ZabPacket::NewLeader { zxid: tokens.epoch(), config: tokens.try_next().map(config) },
         "UPTODATE" => ZabPacket::UpToDate,
@@ -241,11 +248,11 @@ fn show_packet(packet: &ZabPacket) -> String {
         ZabPacket::FollowerInfo { zxid, info } => format!("FOLLOWERINFO {} {}", info.server_id, zxid.epoch()),
         ZabPacket::ObserverInfo { zxid, info } => format!("OBSERVERINFO {} {}", info.server_id, zxid.epoch()),
         ZabPacket::UpToDate => "UPTODATE".to_owned(),
-        ZabPacket::Diff { zxid } => format!("DIFF {}", show(*zxid)),
-        ZabPacket::Trunc { zxid } => format!("TRUNC {}", show(*zxid)),
+        ZabPacket::Diff { zxid, .. } => format!("DIFF {}", show(*zxid)),
+        ZabPacket::Trunc { zxid, .. } => format!("TRUNC {}", show(*zxid)),
         ZabPacket::LeaderInfo { zxid, .. } => format!("LEADERINFO {}", zxid.epoch()),
         ZabPacket::AckEpoch { zxid, current_epoch } => format!("ACKEPOCH {} {current_epoch:?}", show(*zxid)),
-        other @ ZabPacket::Snap { .. } => format!("{other:?}"),
+        other @ (ZabPacket::Snap { .. } | ZabPacket::Digest { .. }) => format!("{other:?}"),
     }
 }
 
@@ -254,6 +261,7 @@ pub(crate) fn output(output: &ZabOutput) -> String {
     match output {
         ZabOutput::Persist { seq, write } => match write {
             DiskWrite::AcceptedEpoch(epoch) => format!("persist {seq}: acceptedEpoch {epoch}"),
+            DiskWrite::HistoryLost { .. } => format!("persist {seq}: history lost"),
             DiskWrite::CurrentEpoch(epoch) => format!("persist {seq}: currentEpoch {epoch}"),
             DiskWrite::Append { zxid, payload } => {
                 format!("persist {seq}: append {} {}", show(*zxid), text(payload))
@@ -298,6 +306,10 @@ pub(crate) fn output(output: &ZabOutput) -> String {
         ZabOutput::RevalidateSession { link, session, .. } => format!("revalidate session {session} for link {link}"),
         ZabOutput::SessionRevalidated { session, valid } => format!("session {session} is valid: {valid}"),
         ZabOutput::Synced => "synced".to_owned(),
+        ZabOutput::ProbeAnswered => "probe answered".to_owned(),
         ZabOutput::Resigned => "resigned".to_owned(),
+        ZabOutput::DigestRequested { .. } | ZabOutput::DigestVerdict { .. } | ZabOutput::UnconfirmedCopy(_) => {
+            format!("{output:?}")
+        }
     }
 }

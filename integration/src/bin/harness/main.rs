@@ -12,6 +12,7 @@ mod lock_worker;
 mod migration;
 mod queue_rate;
 mod recipe_peer;
+mod rejoin;
 mod side_by_side;
 mod soak;
 mod stress;
@@ -47,6 +48,8 @@ enum HarnessCommand {
     Migration(migration::MigrationArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
     QueueRate(queue_rate::QueueRateArgs),
+    /// Let members rejoin by snapshot while the tree changes, and fail on any digest alarm
+    Rejoin(rejoin::RejoinArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::SideBySideArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report
@@ -88,6 +91,7 @@ fn main() -> ExitCode {
         HarnessCommand::Hostile(args) => hostile::run(&args),
         HarnessCommand::Migration(args) => migration::run(&args),
         HarnessCommand::QueueRate(args) => queue_rate::run(&args),
+        HarnessCommand::Rejoin(args) => rejoin::run(&args),
         HarnessCommand::SideBySide(args) => side_by_side::run(&args),
         HarnessCommand::Soak(args) => soak::run(args),
         HarnessCommand::Stress(args) => stress::run(&args),

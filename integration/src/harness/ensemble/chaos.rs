@@ -10,7 +10,7 @@ use super::logs::CommittedTxns;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientLog, HistorySummary, ServiceHistory};
+use crate::check::{self, ClientLog, HistorySummary, ServiceHistory, SyncGuarantee};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -87,7 +87,11 @@ pub fn run(
     let snapshots = ensemble.members().iter().filter(|member| member.log().contains("plan=Snap")).count();
     println!("{snapshots} members sent a snapshot to a learner");
     let committed = logs.finish(&mut ensemble)?;
-    check_history(clients, committed)
+    let guarantee = match software {
+        ServerSoftware::Menagerie(_) => SyncGuarantee::Linearizable,
+        ServerSoftware::ZooKeeper(_) => SyncGuarantee::WithinEpoch,
+    };
+    check_history(clients, committed, guarantee)
 }
 
 fn ensemble_builder(software: &ServerSoftware, prefix: &str) -> TestResult<ProcessEnsembleBuilder> {
@@ -114,11 +118,15 @@ fn heal(ensemble: &mut ProcessEnsemble, target: i64) -> io::Result<()> {
     ensemble.start_all()
 }
 
-fn check_history(clients: Vec<ClientLog>, committed: Vec<TxnRecord>) -> TestResult<HistorySummary> {
+fn check_history(
+    clients: Vec<ClientLog>,
+    committed: Vec<TxnRecord>,
+    guarantee: SyncGuarantee,
+) -> TestResult<HistorySummary> {
     let history = ServiceHistory { clients, committed };
-    let summary = check::check(&history)?;
+    let summary = check::check_with(&history, guarantee)?;
     println!("{} transactions, {summary:?}: no violation found", history.committed.len());
-    if summary.writes < 100 || summary.reads < 100 {
+    if summary.writes < 100 || summary.reads < 100 || summary.syncs < 10 {
         return Err(format!("too few requests completed for a meaningful check: {summary:?}").into());
     }
     Ok(summary)

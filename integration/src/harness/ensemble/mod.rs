@@ -20,6 +20,7 @@ pub mod logs;
 pub mod member;
 pub mod member_spec;
 pub mod network;
+pub mod rejoin;
 pub mod workload;
 
 use std::collections::BTreeMap;

@@ -13,7 +13,7 @@ use menagerie_core::zab::ZabRole;
 
 use super::host::SimConnection;
 use super::oracle::violated;
-use super::{ConnectionMessage, QUIET_MS, ServiceEvent, ServiceWorld, SimViolation};
+use super::{ConnectionMessage, QUIET_MS, ServiceBug, ServiceEvent, ServiceWorld, SimViolation};
 use crate::check::model_client::ReceivedFrame;
 use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
 use crate::sim::network::MemberIndex;
@@ -220,6 +220,12 @@ impl ServiceWorld {
                 client.ahead_of_unknown.get_or_insert(client.protocol.in_flight());
                 self.send_frame(index, UNKNOWN_REQUEST.to_bytes());
             }
+            // Every third client only reads, because a pending write would hold up its syncs on a deposed leader.
+            _ if index % 3 == 2 && !self.faults_have_ended() => {
+                let path = self.draw_path();
+                self.send_request(index, ClientRequest::Sync { path: path.clone() });
+                self.send_request(index, ClientRequest::GetData { path, watch: false });
+            }
             _ => {
                 let request = self.draw_request();
                 self.send_request(index, request);
@@ -330,6 +336,7 @@ impl ServiceWorld {
         conn: ConnId,
     ) -> Result<(), SimViolation> {
         let member = &mut self.members[at];
+        let monotonic_ms = member.time(self.now_ms).monotonic_ms;
         let Some(running) = member.running.as_mut().filter(|_| incarnation == member.incarnation) else {
             return Ok(());
         };
@@ -339,7 +346,17 @@ impl ServiceWorld {
             let detail = format!("member {at} has no leader, and connection {conn} is still open");
             return violated(self.now_ms, "no service without a leader", detail);
         }
+        if !running.shared.is_fresh(monotonic_ms) {
+            self.close_connection(at, conn, false);
+            return Ok(());
+        }
         let output = connection.run(&running.shared);
+        // These two bugs cause lag too. Leave them to the checks that they are meant to test.
+        if running.role != ZabRole::Looking
+            && !matches!(self.options.planted_bug, Some(ServiceBug::SyncNotConfirmed | ServiceBug::FuzzyTreeServed))
+        {
+            self.oracle.check_lag(self.now_ms, at, running.applied().len())?;
+        }
         for frame in output.frames {
             let zxid_sent = frame.get(4..12).and_then(|zxid| zxid.try_into().ok()).map_or(0, i64::from_be_bytes);
             if zxid_sent > self.oracle.last_zxid().0 {

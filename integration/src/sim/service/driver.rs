@@ -2,11 +2,15 @@
 
 use menagerie_core::replica::pipeline::ReplicaMessage;
 use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaOutput};
+use menagerie_core::state::tree::Lineage;
+use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::wire::quorum::ZabPacket;
+use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
+use super::damage::DamageStep;
+use super::member::ReplicaProcess;
 use super::options::ServiceBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
@@ -20,9 +24,19 @@ impl SimDriver<ServiceModel> for ServiceWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
         self.schedule(500, SimEvent::Model(ServiceEvent::OperatorStep));
+        if self.options.damages_storage && self.options.has_real_storage() {
+            self.schedule_damage_step(300, DamageStep::Next);
+        }
+        self.schedule_corruption();
     }
 
     fn draw_fault(&mut self) -> (u64, SimFault) {
+        if self.options.favours_partitions() && self.rng.u8(..4) > 0 {
+            return nemesis::draw_partition_fault(&mut self.rng);
+        }
+        if self.options.favours_restarts() && self.rng.u8(..4) > 0 {
+            return nemesis::draw_restart_fault(&mut self.rng, self.members.len());
+        }
         nemesis::draw_service_fault(&mut self.rng, self.members.len())
     }
 
@@ -49,6 +63,12 @@ impl SimDriver<ServiceModel> for ServiceWorld {
                 Ok(())
             }
             ServiceEvent::OperatorStep => self.step_operator(),
+            ServiceEvent::Damage(step) => self.run_damage_step(step),
+            ServiceEvent::CorruptTree => {
+                self.inject_corruption();
+                Ok(())
+            }
+            ServiceEvent::ForgedPacket(at, link, packet) => self.zab_input(at, zab::ZabInput::Packet { link, packet }),
         }
     }
 
@@ -72,6 +92,8 @@ impl SimDriver<ServiceModel> for ServiceWorld {
         }
         self.dispatch_messages(at);
         self.verify(at)?;
+        self.check_refusal(at)?;
+        self.check_digest_alarms(at)?;
         if let Some(due_ms) = self.timer_due_ms(at) {
             self.schedule_sync_and_timer(at, due_ms);
         }
@@ -88,9 +110,14 @@ impl SimDriver<ServiceModel> for ServiceWorld {
 
     fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
         let may_fail = !self.faults_have_ended();
-        self.members[at]
+        let is_synced = self.members[at]
             .sync(through, may_fail)
-            .or_else(|error| violated(self.now_ms, "storage is consistent", format!("member {at}: {error}")))
+            .or_else(|error| violated(self.now_ms, "storage is consistent", format!("member {at}: {error}")))?;
+        if !is_synced && !may_fail {
+            // The member has found damaged files, and restarts by itself.
+            self.schedule_damage_step(1, DamageStep::Start(at));
+        }
+        Ok(is_synced)
     }
 
     fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
@@ -103,7 +130,8 @@ impl SimDriver<ServiceModel> for ServiceWorld {
 
     fn link_delay(&mut self) -> u64 {
         let stalls = !self.faults_have_ended() && self.rng.u16(..600) == 0;
-        if stalls { self.rng.u64(50..450) } else { self.draw_latency() }
+        let latency = if stalls { self.rng.u64(50..450) } else { self.draw_latency() };
+        latency + std::mem::take(&mut self.model.trees.transfer_ms)
     }
 
     /// Delivers a message to a member. Packets that arrive at the same time are sometimes delivered as one batch, as
@@ -113,7 +141,7 @@ impl SimDriver<ServiceModel> for ServiceWorld {
             LinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
                 vec![packet]
             }
-            other => return self.deliver(link, to, other),
+            other => return self.check_lineage(to, &other).and_then(|()| self.deliver(link, to, other)),
         };
         let is_next = |event: &SimEvent<_>| match event {
             SimEvent::Receive(at, on, LinkMessage::Packet(_)) => (*at, *on) == (to, link),
@@ -129,6 +157,7 @@ impl SimDriver<ServiceModel> for ServiceWorld {
 
     fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig> {
         let members = last_config(&snapshot);
+        self.finish_transfer(link, &snapshot);
         self.members[to].running.as_mut()?.received_snapshots.insert(link, snapshot);
         members
     }
@@ -140,6 +169,29 @@ impl SimDriver<ServiceModel> for ServiceWorld {
 }
 
 impl ServiceWorld {
+    /// Checks that the member has not refused a leader, and records its last commit as a server does.
+    fn check_refusal(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+        let member = &mut self.members[at];
+        let Some(running) = &member.running else { return Ok(()) };
+        member.disk.record_committed(running.shared.committed());
+        if running.replica.peer().has_refused_leader() {
+            return violated(self.now_ms, "no legitimate leader is refused", format!("member {at} refuses its leader"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a member with history finds no conflict between its tree and a snapshot in `message`.
+    fn check_lineage(&self, to: MemberIndex, message: &LinkMessage) -> Result<(), SimViolation> {
+        if let (LinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
+            && running.replica.peer().epochs().has_history()
+            && let Lineage::Conflict { path } = running.shared.lineage(&replay_log(txns, None).0)
+        {
+            let detail = format!("member {to} finds that its leader's snapshot contradicts {path}");
+            return violated(self.now_ms, "no legitimate leader is refused", detail);
+        }
+        Ok(())
+    }
+
     /// Returns the virtual time of a running member's next timeout.
     fn timer_due_ms(&self, at: MemberIndex) -> Option<u64> {
         let member = &self.members[at];
@@ -216,6 +268,13 @@ impl ServiceWorld {
         match output {
             ReplicaOutput::Persist { seq, write } => {
                 let acks_early = self.has_bug(ServiceBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
+                let is_elected = |it: &ReplicaProcess| it.replica.peer().server_state() == ServerState::Leading;
+                if self.members[at].running.as_ref().is_some_and(is_elected) {
+                    self.check_may_vote(at)?;
+                }
+                if let DiskWrite::InstallSnapshot { link, .. } = write {
+                    self.install_image(at, link);
+                }
                 self.members[at].persist(seq, write);
                 if acks_early {
                     self.schedule(0, SimEvent::FalselySynced(at, self.members[at].incarnation, seq));
@@ -236,8 +295,10 @@ impl ServiceWorld {
                     return self.start(at);
                 }
             }
-            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => self.send_packet(at, link, packet),
+            ReplicaOutput::Zab(zab::ZabOutput::Send { link, packet }) => self.send_packet(at, link, packet)?,
             ReplicaOutput::Zab(zab::ZabOutput::SendSnapshot { link, zxid }) => {
+                self.withdraw_forgotten_acks(at, link)?;
+                self.begin_transfer(at, link);
                 let mut snapshot =
                     self.members[at].running.as_ref().map(|it| it.applied().to_vec()).unwrap_or_default();
                 if self.has_bug(ServiceBug::SnapshotShort) {
@@ -270,17 +331,60 @@ impl ServiceWorld {
         Ok(())
     }
 
-    fn send_packet(&mut self, at: MemberIndex, link: LinkId, packet: ZabPacket) {
+    /// Checks that a member that leads or counts towards a new epoch's quorum has not forgotten anything.
+    fn check_may_vote(&self, at: MemberIndex) -> Result<(), SimViolation> {
+        if self.members[at].disk.has_forgotten() {
+            return violated(self.now_ms, "only intact members vote", format!("member {at} votes after it lost data"));
+        }
+        Ok(())
+    }
+
+    /// Notes that the leader `at` now knows of any data loss of the learner on `link`.
+    fn withdraw_forgotten_acks(&mut self, at: MemberIndex, link: LinkId) -> Result<(), SimViolation> {
+        // The transactions that the leader has applied so far were committed before it knew.
+        self.verify(at)?;
+        let role = self.members[at].running.as_ref().map(|it| it.role);
+        if let (Some(ZabRole::Leading { epoch }), Some(learner)) = (role, self.network.other_end(link, at)) {
+            self.members[learner].disk.withdraw_acks(epoch);
+        }
+        Ok(())
+    }
+
+    fn send_packet(&mut self, at: MemberIndex, link: LinkId, mut packet: ZabPacket) -> Result<(), SimViolation> {
+        match &mut packet {
+            ZabPacket::AckEpoch { current_epoch: Some(_), .. } => self.check_may_vote(at)?,
+            // The start of a future epoch also makes the leader send a snapshot, but does not look like a loss.
+            ZabPacket::AckEpoch { zxid, .. } if zxid.0 < 0 && self.has_bug(ServiceBug::ForgottenAcksCounted) => {
+                *zxid = Zxid::new(1 << 20, 0);
+            }
+            _ => {}
+        }
+        self.apply_digest_bug(at, link, &mut packet);
         if let ZabPacket::Proposal { zxid, .. } = packet
             && self.has_bug(ServiceBug::ReplyBeforeQuorum)
         {
             self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::Ack { zxid })));
+        }
+        let forged = match (self.options.planted_bug, &packet) {
+            (Some(ServiceBug::SyncNotConfirmed), ZabPacket::Ping { zxid, touches: None }) => {
+                Some(ZabPacket::Ping { zxid: *zxid, touches: Some(Vec::new()) })
+            }
+            // A learner also waits for its first probe before it serves, which would hide an early UPTODATE.
+            (
+                Some(ServiceBug::LagNotMeasured | ServiceBug::FuzzyTreeServed),
+                ZabPacket::Revalidate { session: PROBE_SESSION, .. },
+            ) => Some(ZabPacket::Revalidated { session: PROBE_SESSION, valid: false }),
+            _ => None,
+        };
+        if let Some(reply) = forged.filter(|_| !self.faults_have_ended()) {
+            self.schedule(0, SimEvent::Model(ServiceEvent::ForgedPacket(at, link, reply)));
         }
         if matches!(packet, ZabPacket::Request(_)) && self.has_bug(ServiceBug::ForwardedTwice) && self.rng.u8(..10) == 0
         {
             self.send(at, link, LinkMessage::Packet(packet.clone()));
         }
         self.send(at, link, LinkMessage::Packet(packet));
+        Ok(())
     }
 
     /// Installs the rebuilt states up to `through`, in the order in which the replica requested them.
@@ -300,7 +404,8 @@ impl ServiceWorld {
                 return Ok(());
             };
             let (seq, log) = oldest.remove_entry();
-            let (tree, sessions) = replay_log(&log, planted_bug);
+            let rebuilt = member.machine.image.as_ref().and_then(|image| image.rebuild(&log));
+            let (tree, sessions) = rebuilt.unwrap_or_else(|| replay_log(&log, planted_bug));
             running.shared.replace(tree, sessions);
             self.model.state_rebuilds += 1;
             running.verified = 0;

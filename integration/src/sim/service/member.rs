@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp};
+use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp, TreeStatus};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::ServiceModel;
+use super::file_damage::FileDamage;
 use super::host::{MessageSink, SimConnection};
 use super::options::{ServiceBug, ServiceOptions};
-use super::storage::{RealStorage, check_recovered};
-use super::txns::{last_config, last_zxid_of, replay_log};
+use super::storage::{CrashOutcome, RealStorage};
+use super::txns::{TreeImage, last_config, last_zxid_of, replay_log};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::world::{self, TICK_MS};
 
@@ -27,12 +28,16 @@ pub struct SimMachineState {
     storage: Option<RealStorage>,
     /// The inconsistency that the last crash left in the files, if any.
     storage_error: Option<String>,
+    /// The damage that the next crash does to the files.
+    pub(super) next_damage: Option<FileDamage>,
     /// The virtual time at which the member's monotonic clock started.
     started_ms: u64,
     /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.
     work_per_iteration: u64,
     /// The offset of the member's wall clock, in milliseconds.
     pub wall_offset_ms: i64,
+    /// The snapshot that the member's state is built on, if it is not the exact result of its transactions.
+    pub image: Option<TreeImage>,
 }
 
 /// The volatile state of a running member, which a crash destroys.
@@ -65,17 +70,15 @@ impl SimMachineState {
     pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServiceOptions) -> Self {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(replica::decode_reconfig);
-        // Runs with other planted bugs use only the simulated disk, because the real files would contradict it.
-        let uses_real_storage =
-            options.uses_real_storage && matches!(options.planted_bug, None | Some(ServiceBug::LogNotSynced));
-        let storage = || RealStorage::new(options.seed.wrapping_add_signed(id << 32), options.planted_bug.is_none());
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
         SimMachineState {
-            storage: uses_real_storage.then(storage),
+            storage: options.has_real_storage().then(|| RealStorage::new(id, options)),
             storage_error: None,
+            next_damage: None,
             started_ms: 0,
             work_per_iteration,
             wall_offset_ms: 0,
+            image: None,
         }
     }
 }
@@ -92,21 +95,35 @@ impl ServiceMember {
         monotonic_ms.saturating_add(self.machine.started_ms)
     }
 
+    /// Returns true if the member is running and has no leader.
+    pub fn is_looking(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.role == ZabRole::Looking)
+    }
+
+    /// Returns true if a storage fault has changed files that the member has not replaced yet.
+    pub fn has_damaged_files(&self) -> bool {
+        self.machine.storage.as_ref().is_some_and(RealStorage::is_damaged)
+    }
+
     /// Recovers the member's state from its disk, and starts its replica.
     pub fn start(&mut self, now_ms: u64, planted_bug: Option<ServiceBug>) -> Result<(), String> {
         if planted_bug == Some(ServiceBug::ZxidReused) {
             self.discard_last_epoch()?;
         }
         let (log, mut recovered) = self.disk.recover(RECENT_LOG_ENTRIES)?;
-        let (mut tree, mut sessions) = replay_log(&log, planted_bug);
+        let rebuilt = self.machine.image.as_ref().and_then(|image| image.rebuild(&log));
+        // A crash has undone the installation of an image that the log does not continue.
+        self.machine.image.take_if(|_| rebuilt.is_none());
+        let (mut tree, mut sessions) = rebuilt.unwrap_or_else(|| replay_log(&log, planted_bug));
         if let Some(storage) = &mut self.machine.storage {
             if let Some(storage_error) = self.machine.storage_error.take() {
                 return Err(storage_error);
             }
             let (state, zab_state) = storage.start(RECENT_LOG_ENTRIES)?;
-            check_recovered(&state, &log)?;
+            storage.check_recovered(&state, &log)?;
             self.disk.set_epochs(zab_state.epochs.accepted(), zab_state.epochs.current());
             (tree, sessions, recovered) = (state.tree, state.sessions, zab_state);
+            recovered.log.assume_committed(self.disk.recorded_committed());
         }
         self.machine.started_ms = now_ms;
         let sink = MessageSink::default();
@@ -152,11 +169,18 @@ impl ServiceMember {
         if let Some(storage) = &mut self.machine.storage {
             let shared = self.running.as_ref().map(|running| running.shared.as_ref());
             let writes = self.disk.unsynced_writes(WriteSeq::MAX);
-            let is_explained = storage.crash(&writes, shared).and_then(|found| {
-                let is_explained = self.disk.crash_to(found);
-                is_explained.then_some(()).ok_or_else(|| {
+            let outcome = storage.crash(&writes, shared, self.machine.next_damage.take());
+            let is_explained = outcome.and_then(|outcome| match outcome {
+                CrashOutcome::Lost(reason) if !storage.is_damaged() && !self.disk.may_be_marked_lost() => {
+                    Err(format!("recovery reports a loss although no file was damaged: {reason}"))
+                }
+                CrashOutcome::Lost(_) | CrashOutcome::Wiped => {
+                    self.disk.forget(outcome != CrashOutcome::Wiped);
+                    Ok(())
+                }
+                CrashOutcome::Recovered(found) => self.disk.crash_to(found).then_some(()).ok_or_else(|| {
                     format!("recovery found {found:?}, which matches no prefix of the unsynced writes {writes:?}")
-                })
+                }),
             });
             self.machine.storage_error = is_explained.err();
         } else {
@@ -164,15 +188,18 @@ impl ServiceMember {
         }
     }
 
-    /// Makes all writes up to and including `through` durable. Returns false if the disk failed and the member must
-    /// stop, which happens only if `may_fail` is true.
+    /// Makes all writes up to and including `through` durable. Returns false if the member must stop, because it
+    /// found damaged files or the disk failed. The latter happens only if `may_fail` is true.
     pub fn sync(&mut self, through: WriteSeq, may_fail: bool) -> Result<bool, String> {
         let (Some(storage), Some(running)) = (&mut self.machine.storage, &self.running) else {
             self.disk.sync(through);
             return Ok(true);
         };
         let writes = self.disk.unsynced_writes(through);
-        if !storage.sync(&writes, &running.shared, running.pending_rebuilds.is_empty(), may_fail)? {
+        let may_snapshot = running.pending_rebuilds.is_empty()
+            && running.replica.peer().epochs().has_history()
+            && running.shared.tree_status() != TreeStatus::Fuzzy;
+        if !storage.sync(&writes, &running.shared, may_snapshot, may_fail)? {
             return Ok(false);
         }
         self.disk.sync(through);
@@ -181,7 +208,7 @@ impl ServiceMember {
             .iter()
             .any(|(write, _)| matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. }))
         {
-            storage.check(&self.disk.durable_txns())?;
+            return storage.check(&self.disk.durable_txns());
         }
         Ok(true)
     }
@@ -197,7 +224,7 @@ impl ServiceMember {
                 installed = running.received_snapshots.remove(link).unwrap_or_default();
                 running.log.clone_from(&installed);
             }
-            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) => {}
+            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) | DiskWrite::HistoryLost { .. } => {}
         }
         self.disk.write(seq, Some(write), installed);
     }

@@ -8,20 +8,25 @@
 //! | `driver` | connects the replicas to the shared event loop |
 //! | [`member`] | one member: its replica, clocks and recovery |
 //! | `storage` | the real storage code, on a disk that tears writes and fails |
+//! | [`damage`] | lost and corrupted files |
 //! | [`txns`] | the state that a list of transactions results in |
+//! | [`trees`] | fuzzy snapshots, corrupted trees and the invariants about digests |
 //! | [`host`] | runs the production request pipeline for each client connection |
 //! | [`clients`] | the client workload |
 //! | [`operator`] | the reconfiguration workload |
 //! | [`oracle`] | the invariants |
 
 pub mod clients;
+pub mod damage;
 pub mod driver;
+mod file_damage;
 pub mod host;
 pub mod member;
 pub mod operator;
 pub mod options;
 pub mod oracle;
 pub mod storage;
+pub mod trees;
 pub mod txns;
 
 pub use super::SimViolation;
@@ -30,7 +35,8 @@ pub use options::{ServiceBug, ServiceOptions};
 use bytes::Bytes;
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
+use menagerie_core::wire::quorum::ZabPacket;
+use menagerie_core::zab::{LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
 
 use crate::check::{self, ServiceHistory};
 use crate::sim::command::Simulation;
@@ -38,7 +44,8 @@ use crate::sim::disk::SimDisk;
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{self, SimModel};
 use clients::SimClients;
-use member::{ReplicaProcess, SimMachineState};
+use damage::DamageStep;
+use member::{ReplicaProcess, ServiceMember, SimMachineState};
 use operator::SimOperator;
 use oracle::{ServiceOracle, violated};
 
@@ -68,6 +75,12 @@ pub struct ServiceReport {
     pub expired: usize,
     /// Number of times that a running member rebuilt its state from disk.
     pub state_rebuilds: usize,
+    /// Number of storage faults.
+    pub damages: usize,
+    /// Number of runs that ended without a leader because too many members had lost data.
+    pub without_quorum: usize,
+    /// Number of times that a member gave up its tree because a quorum had another.
+    pub outvoted: u64,
     /// The clients' operations.
     pub clients: check::HistorySummary,
 }
@@ -97,6 +110,12 @@ pub enum ServiceEvent {
     ClientTimer(usize),
     /// The simulated operator, which sends `reconfig` requests, takes its next step.
     OperatorStep,
+    /// A step of the storage fault schedule.
+    Damage(DamageStep),
+    /// A member's tree is corrupted.
+    CorruptTree,
+    /// A planted bug passes a packet to a member, even if the link is cut.
+    ForgedPacket(MemberIndex, LinkId, ZabPacket),
 }
 
 /// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
@@ -104,10 +123,15 @@ pub enum ServiceEvent {
 pub struct ServiceModel {
     pub(super) clients: SimClients,
     pub(super) operator: SimOperator,
+    pub(super) trees: trees::SimTrees,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.
     pub(super) state_rebuilds: usize,
+    /// Number of storage faults.
+    pub(super) damages: usize,
+    /// True if the run ended without a leader because too many members had lost data.
+    pub(super) is_without_quorum: bool,
 }
 
 impl SimModel for ServiceModel {
@@ -132,8 +156,13 @@ impl SimModel for ServiceModel {
         match event {
             ServiceEvent::StateRebuilt(at, ..)
             | ServiceEvent::RunConnection(at, ..)
+            | ServiceEvent::ForgedPacket(at, ..)
             | ServiceEvent::ToMember(at, ..) => Some(*at),
-            ServiceEvent::ToClient(..) | ServiceEvent::ClientTimer(_) | ServiceEvent::OperatorStep => None,
+            ServiceEvent::ToClient(..)
+            | ServiceEvent::ClientTimer(_)
+            | ServiceEvent::OperatorStep
+            | ServiceEvent::Damage(_)
+            | ServiceEvent::CorruptTree => None,
         }
     }
 }
@@ -154,15 +183,25 @@ impl ServiceWorld {
             reconfigurations: self.oracle.commits.reconfigurations(),
             expired: self.model.expired,
             state_rebuilds: self.model.state_rebuilds,
+            damages: self.model.damages,
+            without_quorum: usize::from(self.model.is_without_quorum),
+            outvoted: self.model.trees.outvoted.values().sum(),
             clients: summary
                 .or_else(|check::HistoryViolation { invariant, detail }| violated(self.now_ms, invariant, detail))?,
         })
     }
 
     /// Checks that all members follow one leader and have the same state, that live clients are served, and that the
-    /// sessions of dead clients have expired.
+    /// sessions of dead clients have expired. An ensemble in which storage faults have left no quorum may stay down.
     pub fn check_recovered(&mut self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
+        if self.model.damages > 0 && !self.has_voting_quorum() && self.members.iter().any(ServiceMember::is_looking) {
+            self.model.is_without_quorum = true;
+            return Ok(());
+        }
+        if self.check_corruption_repaired()? {
+            return Ok(());
+        }
         for at in 0..self.members.len() {
             self.oracle.verify(at_ms, &mut self.members, at)?;
         }
@@ -175,17 +214,23 @@ impl ServiceWorld {
             let detail = format!("{leaders} leaders, {leaderless} members without one, last zxids {last_zxids:?}");
             return violated(at_ms, "the ensemble recovers", detail);
         }
-        let mismatches: u64 = running.iter().map(|it| it.shared.counters().digest_mismatches()).sum();
-        if mismatches > 0 {
-            return violated(at_ms, "digests match", format!("members counted {mismatches} digest mismatches"));
-        }
         self.check_clients_recovered()
     }
 }
 
 /// The command-line entry point of the service simulation.
 #[derive(Debug)]
-pub struct ServiceSimulation;
+pub struct ServiceSimulation {
+    /// True if every run has storage faults.
+    pub damages_storage: bool,
+}
+
+impl ServiceSimulation {
+    fn options(&self, seed: u64, planted_bug: Option<ServiceBug>) -> ServiceOptions {
+        let options = ServiceOptions::for_seed(seed).with_bug(planted_bug);
+        if self.damages_storage { options.with_storage_faults() } else { options }
+    }
+}
 
 impl Simulation for ServiceSimulation {
     type Bug = ServiceBug;
@@ -193,11 +238,11 @@ impl Simulation for ServiceSimulation {
     const BUGS: &'static [(ServiceBug, &'static str)] = &ServiceBug::ALL;
 
     fn run(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Result<ServiceReport, SimViolation> {
-        ServiceWorld::new(ServiceOptions { planted_bug, ..ServiceOptions::for_seed(seed) }).run()
+        ServiceWorld::new(self.options(seed, planted_bug)).run()
     }
 
     fn trace(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Vec<String> {
-        ServiceWorld::replay(&ServiceOptions { planted_bug, ..ServiceOptions::for_seed(seed) })
+        ServiceWorld::replay(&self.options(seed, planted_bug))
     }
 
     fn add(sum: &mut ServiceReport, report: &ServiceReport) {
@@ -207,19 +252,24 @@ impl Simulation for ServiceSimulation {
         sum.reconfigurations += report.reconfigurations;
         sum.expired += report.expired;
         sum.state_rebuilds += report.state_rebuilds;
+        sum.damages += report.damages;
+        sum.without_quorum += report.without_quorum;
+        sum.outvoted += report.outvoted;
         sum.clients.writes += report.clients.writes;
         sum.clients.reads += report.clients.reads;
         sum.clients.events += report.clients.events;
-        sum.clients.stale_syncs += report.clients.stale_syncs;
+        sum.clients.syncs += report.clients.syncs;
     }
 
     fn format_report(&self, sum: &ServiceReport) -> String {
-        let ServiceReport { events, committed, epochs, reconfigurations, expired, state_rebuilds, clients } = sum;
+        let ServiceReport { events, committed, epochs, reconfigurations, expired, state_rebuilds, clients, .. } = sum;
+        let ServiceReport { damages, without_quorum, outvoted, .. } = sum;
         format!(
             "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
-             {state_rebuilds} states rebuilt, {} writes and {} reads answered, {} watch events, \
-             {expired} sessions expired, {} syncs answered by superseded leaders",
-            clients.writes, clients.reads, clients.events, clients.stale_syncs,
+             {damages} storage faults, {without_quorum} runs left without an intact quorum, \
+             {state_rebuilds} states rebuilt, {outvoted} trees outvoted, {} writes and {} reads answered, \
+             {} watch events, {expired} sessions expired, {} linearizable syncs",
+            clients.writes, clients.reads, clients.events, clients.syncs,
         )
     }
 }

@@ -18,15 +18,20 @@ use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
 use crate::sim::violation::CommitHistory;
 pub use crate::sim::violation::violated;
+use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 
 /// The checker of the service simulation. It replays all committed transactions to compute the expected state.
 #[derive(Debug)]
 pub struct ServiceOracle {
     /// The committed transactions and the leader of each epoch.
     pub commits: CommitHistory,
+    /// The amount by which the injected corruption changes a tree's digest, once it has been injected.
+    pub corruption: Option<u64>,
     records: Vec<TxnRecord>,
     /// The tree's digest after each committed transaction.
     digests: Vec<u64>,
+    /// The virtual time of each commit, in milliseconds.
+    commit_times: Vec<u64>,
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
     /// The ids of all new sessions that members have returned to clients.
@@ -39,8 +44,10 @@ impl ServiceOracle {
         let (records, digests, sessions, issued_sessions) = Default::default();
         ServiceOracle {
             commits: CommitHistory::new(quorum),
+            corruption: None,
             records,
             digests,
+            commit_times: Vec::new(),
             tree: DataTree::new(),
             sessions,
             issued_sessions,
@@ -65,6 +72,16 @@ impl ServiceOracle {
     /// Returns the tree after the last commit.
     pub fn tree(&self) -> &DataTree {
         &self.tree
+    }
+
+    /// Checks that member `at`, which serves a client after applying `applied` transactions, lacks none that was
+    /// committed more than `syncLimit` ago.
+    pub fn check_lag(&self, at_ms: u64, at: MemberIndex, applied: usize) -> Result<(), SimViolation> {
+        let lag_ms = self.commit_times.get(applied).map_or(0, |committed_ms| at_ms - committed_ms);
+        if lag_ms > SYNC_LIMIT * TICK_MS {
+            return violated(at_ms, "bounded staleness", format!("member {at} serves although it lags by {lag_ms} ms"));
+        }
+        Ok(())
     }
 
     /// Checks a session that a member has accepted. It must be open on that member, and a new session's id must be
@@ -110,7 +127,7 @@ impl ServiceOracle {
         let digest = running.shared.tree().digest();
         let expected_digest =
             applied.checked_sub(1).map_or_else(|| DataTree::new().digest(), |last| self.digests[last]);
-        if digest != expected_digest {
+        if !self.is_explained(digest, expected_digest) {
             let detail =
                 format!("the tree of member {at} has the wrong digest at {}", running.shared.tree().last_zxid());
             return violated(at_ms, "equal trees", detail);
@@ -121,6 +138,11 @@ impl ServiceOracle {
             return violated(at_ms, "equal sessions", detail);
         }
         Ok(before)
+    }
+
+    /// Returns whether `digest` is `expected`, or differs from it by exactly the injected corruption.
+    fn is_explained(&self, digest: u64, expected: u64) -> bool {
+        digest == expected || self.corruption == Some(digest.wrapping_sub(expected))
     }
 
     fn commit(
@@ -150,11 +172,12 @@ impl ServiceOracle {
         }
         self.tree.apply(&record.header, &record.txn, &mut Vec::new());
         if let Some(digest) = &record.digest
-            && digest.tree_digest as u64 != self.tree.digest()
+            && !self.is_explained(digest.tree_digest as u64, self.tree.digest())
         {
             return violated(at_ms, "digests match", format!("the digest in {zxid} differs from the resulting tree's"));
         }
         self.digests.push(self.tree.digest());
+        self.commit_times.push(at_ms);
         self.records.push(record);
         Ok(())
     }

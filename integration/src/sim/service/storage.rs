@@ -5,24 +5,41 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, EpochFile, Error, MemDisk, RecoverOptions, RecoveredData, StoreOptions, TxnLogOptions,
+    self, Disk, DurableStore, EpochFile, Error, LocalHistory, MemDisk, RecoverOptions, RecoveredData, StartOptions,
+    StartedStorage, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
 
+use super::file_damage::{self, FileDamage};
+use super::options::{ServiceBug, ServiceOptions};
 use super::txns::{last_zxid_of, replay_log};
+use crate::TestResult;
 use crate::sim::disk::{EncodedTxn, RecoveredPosition};
 
-const DIR: &str = "/version-2";
+const DIR: &str = "/data/version-2";
+/// The log directory of the members that have a separate one.
+const LOG_DIR: &str = "/logs/version-2";
 /// Number of complete snapshots that a purge keeps.
 const RETAINED_SNAPSHOTS: usize = 3;
+
+/// The state that recovery finds after a crash.
+#[derive(Debug, PartialEq, Eq)]
+pub enum CrashOutcome {
+    /// Recovery finds nothing missing.
+    Recovered(RecoveredPosition),
+    /// Recovery reports a loss, for this reason.
+    Lost(String),
+    /// All files are gone, which recovery cannot tell from a first start.
+    Wiped,
+}
 
 /// One member's data directory, managed by the real storage code.
 pub struct RealStorage {
@@ -33,8 +50,11 @@ pub struct RealStorage {
     last_logged_zxid: Zxid,
     /// The cursor and sessions of the snapshot in progress.
     snapshot_in_progress: Option<(SnapshotCursor, BTreeMap<i64, i32>)>,
-    /// True if the log is fsynced. Only the `LogNotSynced` bug turns this off.
-    force_sync: bool,
+    log_dir: &'static Path,
+    options: StartOptions,
+    planted_bug: Option<ServiceBug>,
+    /// The storage faults since the last snapshot installation, each with the changed file if there is only one.
+    damages: Vec<Option<PathBuf>>,
     /// Number of snapshots received, which makes their temporary file names unique.
     snapshots_received: u64,
     /// A separate RNG, so that using real storage does not consume the random numbers that choose the faults.
@@ -42,58 +62,78 @@ pub struct RealStorage {
 }
 
 impl RealStorage {
-    /// Creates an empty data directory on a new in-memory disk.
-    pub fn new(seed: u64, force_sync: bool) -> Self {
-        let disk = MemDisk::new();
+    /// Creates the empty data directories of member `id` on a new in-memory disk.
+    pub fn new(id: i64, run: &ServiceOptions) -> Self {
+        let (disk, mut rng) = (MemDisk::new(), fastrand::Rng::with_seed(run.seed.wrapping_add_signed(id << 32)));
+        let log_dir = Path::new(if rng.bool() { DIR } else { LOG_DIR });
         // Creating a directory on a new disk cannot fail.
-        let _ = disk.create_dir_all(Path::new(DIR));
+        let _ = (disk.create_dir_all(Path::new(DIR)), disk.create_dir_all(log_dir));
+        if run.planted_bug == Some(ServiceBug::RecoveryNotSynced) {
+            disk.ignore_sync_file();
+        }
+        // Preallocate little, so that crashes often hit a log file while it grows.
+        let force_sync = run.planted_bug != Some(ServiceBug::LogNotSynced);
+        let log = TxnLogOptions { pre_alloc_bytes: 4096, force_sync, ..TxnLogOptions::default() };
+        let options = StartOptions {
+            is_member: true,
+            autocreate: run.autocreates(),
+            is_declared_new: !run.autocreates(),
+            store: StoreOptions { log, recover: RecoverOptions::default() },
+        };
         RealStorage {
             disk,
             store: None,
             last_logged_zxid: Zxid::ZERO,
             snapshot_in_progress: None,
-            force_sync,
+            log_dir,
+            options,
+            planted_bug: run.planted_bug,
+            damages: Vec::new(),
             snapshots_received: 0,
-            rng: fastrand::Rng::with_seed(seed),
+            rng,
         }
+    }
+
+    /// Returns true if a storage fault has changed files that the member has not replaced yet.
+    pub fn is_damaged(&self) -> bool {
+        !self.damages.is_empty()
     }
 
     /// Recovers from the files as a server does at startup. Returns the tree with its sessions, and the state for Zab.
     pub fn start(&mut self, window: usize) -> Result<(RecoveredData, zab::RecoveredZabState), String> {
-        let (disk, dir, options) = (self.disk(), Path::new(DIR), RecoverOptions::default());
-        let read = || {
-            let recovered = storage::recover(&disk, dir, dir, &options)?;
-            if recovered.report.snapshot.is_none() {
-                // Write an initial snapshot, because recovery refuses a log without one.
-                let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&recovered.tree);
-                let (cursor, options) = (SnapshotCursor::new(&recovered.tree), SnapshotOptions::default());
-                snapshot::write(disk.as_ref(), dir, cursor, &recovered.sessions, &options, with_tree)?;
+        self.try_start(window).map_err(|error| error.to_string())
+    }
+
+    fn try_start(&mut self, window: usize) -> TestResult<(RecoveredData, zab::RecoveredZabState)> {
+        let (disk, dir) = (self.disk(), Path::new(DIR));
+        let StartedStorage { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
+        if data.report.snapshot.is_none() && !matches!(history, LocalHistory::Lost { .. }) {
+            // Write an initial snapshot, because recovery refuses a log without one.
+            let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotOptions::default());
+            snapshot::write(disk.as_ref(), dir, cursor, &data.sessions, &options, |visit| visit(&data.tree))?;
+        }
+        let epochs = match (history, self.planted_bug) {
+            (LocalHistory::Intact { accepted, current }, _)
+            | (LocalHistory::Lost { accepted, current, .. }, Some(ServiceBug::DamagedMemberVotes)) => {
+                Epochs::new(accepted, current)?
             }
-            let last = recovered.last_zxid;
-            let epochs = storage::read_epochs(disk.as_ref(), dir, last)?;
-            let max_entry_bytes = options.max_entry_bytes;
-            let recent = storage::recent_entries(&disk, dir, dir, last, window, usize::MAX, max_entry_bytes)?;
-            Ok::<_, Error>((recovered, epochs, recent))
+            (LocalHistory::Lost { accepted, current, .. }, _) => Epochs::new(accepted, current)?.with_history_lost(),
+            (LocalHistory::Unconfirmed, Some(ServiceBug::EmptyMemberTrusted)) => Epochs::default(),
+            (LocalHistory::Unconfirmed, _) => Epochs::unconfirmed(),
         };
-        let (recovered, epochs, recent) = read().map_err(|error| error.to_string())?;
-        let current = epochs.current.ok_or("`currentEpoch` is marked as unknown, so the member may have lost data")?;
-        let last = recovered.last_zxid;
-        let epochs = Epochs::new(epochs.accepted, current).map_err(|error| error.to_string())?;
+        let (last, limit) = (data.last_zxid, self.options.store.recover.max_entry_bytes);
+        let recent = storage::recent_entries(&disk, dir, self.log_dir, last, window, usize::MAX, limit)?;
         let entries = recent.entries.into_iter().map(|(zxid, payload)| LogEntry { zxid, payload }).collect();
-        self.last_logged_zxid = last;
         let log = RecentLog::new(recent.before, entries, window, usize::MAX);
-        // Preallocate little, so that crashes often hit a log file while it grows.
-        let log_options =
-            TxnLogOptions { pre_alloc_bytes: 4096, force_sync: self.force_sync, ..TxnLogOptions::default() };
-        let options = StoreOptions { log: log_options, recover: options };
-        self.store = Some(DurableStore::open(disk, dir.into(), dir.into(), options));
-        let oldest = storage::oldest_snapshot(&self.disk, Path::new(DIR)).map_err(|error| error.to_string())?;
-        Ok((recovered, zab::RecoveredZabState { epochs, log, oldest_snapshot: oldest.unwrap_or(last) }))
+        (self.store, self.last_logged_zxid, self.options.is_declared_new) = (Some(store), last, false);
+        let oldest_snapshot = storage::oldest_snapshot(&self.disk, dir)?.unwrap_or(last);
+        Ok((data, zab::RecoveredZabState { epochs, log, oldest_snapshot }))
     }
 
     /// Performs `writes` and makes them durable. If `may_snapshot` is true, sometimes also starts a snapshot.
     ///
-    /// If `may_fail` is true, the disk occasionally fails. The result is then false, and the member must stop.
+    /// If `may_fail` is true, the disk occasionally fails. The result is then false, and the member must stop. The
+    /// same happens if the member finds damaged files.
     pub fn sync(
         &mut self,
         writes: &[(DiskWrite, Vec<EncodedTxn>)],
@@ -113,31 +153,63 @@ impl RealStorage {
         match result {
             Ok(()) => Ok(true),
             Err(Error::Io { .. } | Error::Stopped) if fails => Ok(false),
-            Err(error) => Err(error.to_string()),
+            Err(error) => self.on_error(&error),
         }
     }
 
-    /// Reloads the files, and checks that they hold the state that results from the transactions in `state`.
-    pub fn check(&mut self, state: &[EncodedTxn]) -> Result<(), String> {
-        let store = self.store.as_mut().ok_or("the store is closed")?;
-        let recovered = store.reload().map_err(|error| error.to_string())?;
-        check_recovered(&recovered, state)
+    /// Reloads the files, and checks that they hold the state that results from the transactions in `state`. Returns
+    /// false if the member finds damaged files and must stop.
+    pub fn check(&mut self, state: &[EncodedTxn]) -> Result<bool, String> {
+        match self.store.as_mut().ok_or("the store is closed")?.reload() {
+            Ok(recovered) => self.check_recovered(&recovered, state).map(|()| true),
+            Err(error) => self.on_error(&error),
+        }
     }
 
-    /// Simulates a process crash or power loss during `writes`. Returns the epochs and last zxid that can be recovered.
+    /// Checks that recovery produced the state that results from the transactions in `state`, and that it had no
+    /// warnings unless files are damaged.
+    pub fn check_recovered(&self, recovered: &RecoveredData, state: &[EncodedTxn]) -> Result<(), String> {
+        let (tree, sessions) = replay_log(state, None);
+        let is_same = (recovered.last_zxid, recovered.tree.digest(), &recovered.sessions)
+            == (last_zxid_of(state), tree.digest(), &sessions);
+        if !is_same || (recovered.report.has_warnings() && !self.is_damaged()) {
+            let (found, last) = (recovered.last_zxid, last_zxid_of(state));
+            return Err(format!(
+                "recovered state at {found} differs from the written state at {last}, or has warnings: {}",
+                recovered.report
+            ));
+        }
+        Ok(())
+    }
+
+    /// Simulates a process crash or power loss during `writes`, followed by `damage`.
     pub fn crash(
         &mut self,
         writes: &[(DiskWrite, Vec<EncodedTxn>)],
         shared: Option<&SharedReplicaState>,
-    ) -> Result<RecoveredPosition, String> {
-        if let Some(shared) = shared {
-            let steps = if self.rng.bool() { self.rng.u64(..6) } else { self.rng.u64(..60) };
+        damage: Option<FileDamage>,
+    ) -> Result<CrashOutcome, String> {
+        let keeps_page_cache = damage.is_none() && self.rng.u8(..3) == 0;
+        // Only the watermarks reveal most kinds of damage. So the crash comes between two writes, and after the
+        // operating system has written the watermarks back.
+        if damage.is_some_and(|damage| damage != FileDamage::FlippedBitInLastRecord) {
+            // The file is missing if it was lost earlier.
+            let _ = self.disk.write_back(&Path::new(DIR).join(WATERMARKS_FILE));
+        } else if let Some(shared) = shared {
+            let steps = match self.rng.u8(..4) {
+                // The second operation of a batch is usually its fsync.
+                1.. if keeps_page_cache => 1,
+                0 | 1 => self.rng.u64(..60),
+                _ => self.rng.u64(..6),
+            };
             self.disk.fail_after(steps, io::ErrorKind::Other);
             // An error is expected here: it marks the point of the crash.
             let _ = self.perform_writes(writes, shared).and_then(|()| self.finish_snapshot(shared));
         }
         (self.store, self.snapshot_in_progress) = (None, None);
         match self.rng.u8(..3) {
+            // Only the process dies, so unsynced data stays in the page cache.
+            _ if keeps_page_cache => self.disk.clear_fault(),
             0 => self.disk.crash(|all| all),
             1 => self.disk.crash(|_| 0),
             _ => {
@@ -145,14 +217,48 @@ impl RealStorage {
                 self.disk.crash(|all| rng.u64(..=all));
             }
         }
-        let (disk, dir) = (self.disk(), Path::new(DIR));
-        let read = || {
-            let recovered = storage::recover(&disk, dir, dir, &RecoverOptions::default())?;
-            let accepted = EpochFile::accepted(dir).read(disk.as_ref())?;
-            let current = EpochFile::current(dir).read(disk.as_ref())?;
-            Ok::<_, Error>(RecoveredPosition { accepted, current, last: recovered.last_zxid })
-        };
-        read().map_err(|error| error.to_string())
+        let damaged = damage.map_or(Ok(()), |damage| self.damage_files(damage));
+        damaged.and_then(|()| self.try_recovery(damage)).map_err(|error| error.to_string())
+    }
+
+    fn damage_files(&mut self, damage: FileDamage) -> TestResult {
+        let watermarks = Path::new(DIR).join(WATERMARKS_FILE);
+        // Damage to both the watermarks and another file cannot be detected.
+        if self.damages.contains(&Some(watermarks.clone())) {
+            return Ok(());
+        }
+        let last_record = file_damage::last_record(&self.disk, self.log_dir);
+        let changed = damage.apply(&self.disk, [Path::new(DIR), self.log_dir], !self.is_damaged(), &mut self.rng)?;
+        self.damages.push(changed);
+        match (self.planted_bug, damage, last_record) {
+            (Some(ServiceBug::WatermarksIgnored), ..) => self.disk.insert_file(&watermarks, b""),
+            (Some(ServiceBug::FlippedBitTakenForTornWrite), FileDamage::FlippedBitInLastRecord, Some((path, at))) => {
+                self.disk.truncate(&path, at.start as u64)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Runs recovery on a copy of the disk, so that the member's own start finds the files as the crash left them.
+    fn try_recovery(&self, damage: Option<FileDamage>) -> TestResult<CrashOutcome> {
+        let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(self.disk.fork()), Path::new(DIR));
+        let [accepted, current] =
+            [EpochFile::accepted(dir), EpochFile::current(dir)].map(|file| file.read(disk.as_ref()).ok().flatten());
+        let started = storage::start(&disk, dir, self.log_dir, &self.options)?;
+        Ok(match started.history {
+            LocalHistory::Lost { reason, .. } => CrashOutcome::Lost(reason),
+            LocalHistory::Unconfirmed if damage == Some(FileDamage::EmptyDataDirectory) => CrashOutcome::Wiped,
+            _ => CrashOutcome::Recovered(RecoveredPosition { accepted, current, last: started.data.last_zxid }),
+        })
+    }
+
+    /// Handles a storage error as the server's disk thread does. Only a storage fault may cause damage.
+    fn on_error(&mut self, error: &Error) -> Result<bool, String> {
+        match self.store.as_mut().filter(|_| error.is_damage() && !self.damages.is_empty()) {
+            Some(store) => store.mark_history_lost(&error.to_string()).map(|()| false).map_err(|it| it.to_string()),
+            None => Err(error.to_string()),
+        }
     }
 
     fn disk(&self) -> Arc<dyn Disk> {
@@ -178,9 +284,12 @@ impl RealStorage {
                 DiskWrite::Append { zxid, payload } => store.append(*zxid, payload)?,
                 DiskWrite::AcceptedEpoch(epoch) => store.set_accepted_epoch(*epoch)?,
                 DiskWrite::CurrentEpoch(epoch) => store.set_current_epoch(*epoch)?,
+                DiskWrite::HistoryLost { .. } if self.planted_bug == Some(ServiceBug::LossNotPersisted) => {}
+                DiskWrite::HistoryLost { reason } => store.mark_history_lost(reason)?,
                 DiskWrite::Truncate { to } => store.truncate(*to)?,
                 DiskWrite::InstallSnapshot { .. } => {
                     received.as_ref().map_or(Ok(()), |received| store.install(received))?;
+                    self.damages.clear();
                 }
             }
         }
@@ -189,7 +298,7 @@ impl RealStorage {
             DiskWrite::Append { zxid, .. }
             | DiskWrite::InstallSnapshot { zxid, .. }
             | DiskWrite::Truncate { to: zxid } => Some(*zxid),
-            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) => None,
+            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) | DiskWrite::HistoryLost { .. } => None,
         });
         self.last_logged_zxid = last.unwrap_or(self.last_logged_zxid);
         Ok(())
@@ -229,22 +338,7 @@ impl RealStorage {
             Ok(_) | Err(Error::TreeReplaced) => {}
             Err(error) => return Err(error),
         }
-        storage::purge(&self.disk, dir, dir, RETAINED_SNAPSHOTS)?;
+        storage::purge(&self.disk, dir, self.log_dir, RETAINED_SNAPSHOTS)?;
         Ok(())
     }
-}
-
-/// Checks that recovery had no warnings and produced the state that results from the transactions in `state`.
-pub fn check_recovered(recovered: &RecoveredData, state: &[EncodedTxn]) -> Result<(), String> {
-    let (tree, sessions) = replay_log(state, None);
-    let is_same = (recovered.last_zxid, recovered.tree.digest(), &recovered.sessions)
-        == (last_zxid_of(state), tree.digest(), &sessions);
-    if !is_same || recovered.report.has_warnings() {
-        let (found, last) = (recovered.last_zxid, last_zxid_of(state));
-        return Err(format!(
-            "recovered state at {found} differs from the written state at {last}, or has warnings: {}",
-            recovered.report
-        ));
-    }
-    Ok(())
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use menagerie_core::replica;
-use menagerie_core::state::tree::DataTree;
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::{DEFAULT_MAX_ENTRY_BYTES, snapshot};
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
@@ -12,9 +13,45 @@ use menagerie_core::wire::{ErrorCode, Zxid};
 use super::options::ServiceBug;
 use crate::sim::disk::EncodedTxn;
 
+/// A serialized tree, which may be fuzzy or corrupt, and the transactions that it is supposed to reflect.
+#[derive(Debug)]
+pub struct TreeImage {
+    txns: Vec<EncodedTxn>,
+    bytes: Vec<u8>,
+}
+
+impl TreeImage {
+    /// Serializes `tree`, which reflects at least `txns`, from `cursor` or from the start. Returns `None` if the cursor
+    /// belongs to another tree.
+    pub fn new(
+        tree: &DataTree,
+        cursor: Option<SnapshotCursor>,
+        sessions: &BTreeMap<i64, i32>,
+        txns: Vec<EncodedTxn>,
+    ) -> Option<Self> {
+        let (mut bytes, cursor) = (Vec::new(), cursor.unwrap_or_else(|| SnapshotCursor::new(tree)));
+        snapshot::write_stream(&mut bytes, cursor, sessions, |visit| visit(tree)).ok()?;
+        Some(TreeImage { txns, bytes })
+    }
+
+    /// Loads the snapshot and replays the rest of `log`. Returns `None` if `log` does not continue the snapshot.
+    pub fn rebuild(&self, log: &[EncodedTxn]) -> Option<(DataTree, BTreeMap<i64, i32>)> {
+        let rest = log.strip_prefix(self.txns.as_slice())?;
+        let image = snapshot::read_stream(self.bytes.as_slice(), last_zxid_of(&self.txns), DEFAULT_MAX_ENTRY_BYTES, 0);
+        image.ok().map(|image| replay_onto((image.tree, image.sessions), rest, None))
+    }
+}
+
 /// Replays `log`, and returns the resulting tree and sessions. Some planted bugs make the result wrong.
 pub fn replay_log(log: &[EncodedTxn], planted_bug: Option<ServiceBug>) -> (DataTree, BTreeMap<i64, i32>) {
-    let (mut tree, mut sessions) = (DataTree::new(), BTreeMap::new());
+    replay_onto((DataTree::new(), BTreeMap::new()), log, planted_bug)
+}
+
+fn replay_onto(
+    (mut tree, mut sessions): (DataTree, BTreeMap<i64, i32>),
+    log: &[EncodedTxn],
+    planted_bug: Option<ServiceBug>,
+) -> (DataTree, BTreeMap<i64, i32>) {
     for (_, payload) in log {
         let Ok(mut record) = TxnRecord::from_bytes(payload) else { continue };
         let session = record.header.client_id;

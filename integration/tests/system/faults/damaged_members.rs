@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Error};
@@ -12,11 +11,12 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::offline;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::{offline, requirement};
+use menagerie_integration::harness::tmpfs::SmallTmpfs;
 
 /// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
-const BEYOND_DIFF_WINDOW: usize = 700;
+pub(super) const BEYOND_DIFF_WINDOW: usize = 700;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_follower_resyncs() -> TestResult {
@@ -151,7 +151,7 @@ async fn member_with_a_torn_log_catches_up() -> TestResult {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
+async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     create_znodes(&client, 50).await?;
     let victim = kill_follower(&mut ensemble)?;
@@ -161,19 +161,14 @@ async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
     bytes[middle] ^= 0x55;
     fs::write(&log, bytes)?;
     let before = ensemble.member(victim).log().len();
-    ensemble.member_mut(victim).start()?;
-    let status = ensemble.member_mut(victim).wait_for_exit(WAIT_TIMEOUT)?;
+    create_znodes(&client, 50).await?;
+    restart_and_sync(&mut ensemble, victim)?;
     let log_output = ensemble.member(victim).log()[before..].to_owned();
-    assert!(!status.success());
     let name = log.file_name().unwrap_or_default().to_string_lossy().into_owned();
     assert!(
         log_output.contains(&name) && log_output.contains("byte "),
-        "the error does not give the file and offset:\n{log_output}"
+        "the warning does not give the file and offset:\n{log_output}"
     );
-    create_znodes(&client, 50).await?;
-    // The operator's remedy: wipe the member and let it sync.
-    ensemble.member(victim).wipe()?;
-    restart_and_sync(&mut ensemble, victim)?;
     assert_eq!(count(&client).await?, 100);
     Ok(())
 }
@@ -190,10 +185,10 @@ async fn leader_with_a_full_disk_exits_and_recovers() -> TestResult {
 
 async fn check_full_disk(victim: i64) -> TestResult {
     // Declare the tmpfs before the ensemble so that it is dropped last: a file system in use cannot be unmounted.
-    let Some(disk) = SmallTmpfs::mount()? else { return Ok(()) };
+    let Some(disk) = SmallTmpfs::mount(1)? else { return Ok(()) };
     // Disable the free-space check, as if another process filled the disk between two checks.
     let mut ensemble = ensemble_builder()?.set("minFreeDiskInKb", "0").prepare()?;
-    std::os::unix::fs::symlink(disk.0.path(), ensemble.member(victim).version_dir())?;
+    std::os::unix::fs::symlink(disk.path(), ensemble.member(victim).version_dir())?;
     fill_disk(&mut ensemble, &disk, victim).await
 }
 
@@ -226,7 +221,7 @@ async fn fill_disk(ensemble: &mut ProcessEnsemble, disk: &SmallTmpfs, victim: i6
     let others = ensemble.wait_for_leader()?;
     assert_ne!(others, victim);
     create_znodes(&client, 100).await?;
-    disk.grow()?;
+    disk.resize(64)?;
     restart_and_sync(ensemble, victim)?;
     let znode_count = count(&client).await?;
     assert!(
@@ -249,7 +244,7 @@ async fn start_three() -> TestResult<(ProcessEnsemble, Client)> {
     Ok((ensemble, client))
 }
 
-async fn connect(ensemble: &ProcessEnsemble) -> TestResult<Client> {
+pub(super) async fn connect(ensemble: &ProcessEnsemble) -> TestResult<Client> {
     let client = ensemble.connect().await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     Ok(client)
@@ -270,7 +265,7 @@ fn restart_and_sync(ensemble: &mut ProcessEnsemble, victim: i64) -> TestResult {
 }
 
 /// Adds `znodes` children of 1 kB each to `/all`, and repeats any creates that a connection loss prevented.
-async fn create_znodes(client: &Client, znodes: usize) -> TestResult {
+pub(super) async fn create_znodes(client: &Client, znodes: usize) -> TestResult {
     let mut missing = znodes;
     let before = count(client).await?;
     while missing > 0 {
@@ -296,7 +291,7 @@ async fn write(client: &Client, znodes: usize) -> TestResult<usize> {
 }
 
 /// Returns the number of children of `/all`, after a `sync` with the leader.
-async fn count(client: &Client) -> TestResult<usize> {
+pub(super) async fn count(client: &Client) -> TestResult<usize> {
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let counted = async {
@@ -324,40 +319,8 @@ fn newest_log(ensemble: &ProcessEnsemble, id: i64) -> TestResult<PathBuf> {
 }
 
 /// Returns the length of a transaction log without its trailing zero padding.
-fn written_len(log: &Path) -> TestResult<u64> {
+pub(super) fn written_len(log: &Path) -> TestResult<u64> {
     let bytes = fs::read(log)?;
     let last = bytes.iter().rposition(|byte| *byte != 0).ok_or("an empty log")?;
     Ok(u64::try_from(last + 1)?)
-}
-
-fn mount(arguments: &[&str], at: &Path) -> TestResult {
-    let output = Command::new("mount").args(arguments).arg(at).output()?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
-}
-
-/// A mounted tmpfs of 1 MiB, which is unmounted on drop.
-struct SmallTmpfs(tempfile::TempDir);
-
-impl SmallTmpfs {
-    /// Mounts the file system. If mounting is not permitted, reports the test as skipped and returns `None`.
-    fn mount() -> TestResult<Option<Self>> {
-        let disk = SmallTmpfs(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
-        let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], disk.0.path());
-        // `grow` remounts later, so check now that remounting is permitted too.
-        let Err(error) = mounted.and_then(|()| mount(&["-o", "remount,size=1m"], disk.0.path())) else {
-            return Ok(Some(disk));
-        };
-        Ok(requirement::skip_or_fail("mount", &format!("cannot mount a tmpfs: {error}")).map(|()| None)?)
-    }
-
-    fn grow(&self) -> TestResult {
-        mount(&["-o", "remount,size=64m"], self.0.path())
-    }
-}
-
-impl Drop for SmallTmpfs {
-    fn drop(&mut self) {
-        // An unmount failure cannot be handled here.
-        let _ = Command::new("umount").arg(self.0.path()).output();
-    }
 }

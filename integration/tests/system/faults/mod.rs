@@ -3,9 +3,15 @@
 mod abuse;
 mod chaos;
 mod damaged_members;
+mod disk_space;
+mod diverged_members;
 mod failover;
 mod hostile_frames;
 mod kill9;
+mod liveness;
 mod locks;
+mod lost_data;
+mod scrubbing;
 mod soak;
 mod task_chaos;
+mod unrelated_history;

@@ -1,5 +1,7 @@
 //! Tests backups of running servers, and restores with `menagerie restore` and over HTTP.
 
+use std::io::{Read, Write};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::client::Client;
@@ -8,6 +10,7 @@ use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::http::{self, AdminPort, HttpResponse, SUPER_USER};
 use menagerie_integration::harness::offline::{self, ToolOutput};
+use menagerie_integration::harness::{binary, process};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::task::JoinSet;
 
@@ -62,8 +65,7 @@ async fn restore_never_mixes_two_histories() -> TestResult {
         |output: ToolOutput, message: &str| assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
     refused(offline::run(&["restore"], &[&first.file, &source.config_path()])?, "in use");
 
-    // A member restored from the wrong backup must end up with the majority's data, whichever backup has the higher
-    // zxid.
+    // A member restored from the wrong backup must refuse the majority, whichever backup has the higher zxid.
     for (right, wrong, znodes) in [(&first, &second, 6), (&second, &first, 7)] {
         let (builder, ports) = http::three_members()?;
         let mut ensemble = builder.prepare()?;
@@ -80,7 +82,12 @@ async fn restore_never_mixes_two_histories() -> TestResult {
             0
         );
         ensemble.start_all()?;
-        ensemble.wait_until_all_serve()?;
+        ensemble
+            .wait("member 3 does not refuse", |all| all.member(3).log().contains("refusing a leader").then_some(()))?;
+        assert_eq!(ensemble.member(3).health(), None);
+        ensemble.member_mut(3).kill9()?;
+        ensemble.member(3).wipe()?;
+        ensemble.rejoin(3)?;
         ensemble.wait_until_in_sync()?;
         assert_eq!(backup(ports[2], &home)?.digest, backup(ports[0], &home)?.digest);
         assert_eq!(ensemble.member(3).health().map(|health| health.znodes), Some(znodes));
@@ -113,33 +120,86 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
     Ok(())
 }
 
+/// Regression test: while the file was sent to the second member, the first one restarted, rejoined the old leader and
+/// was overwritten.
 #[tokio::test(flavor = "multi_thread")]
-async fn restoring_a_running_ensemble_requires_force_and_reaches_all_members() -> TestResult {
-    let (builder, ports) = http::three_members()?;
+async fn one_command_restores_a_running_ensemble_from_50_mb() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let mut ensemble = builder.dynamic().start()?;
+    let client = ensemble.connect().await?;
+    create_with_retry(&client, "/before").await?;
+    for _ in 0..50 {
+        client.create("/before/", vec![7; 1_000_000], CreateMode::PersistentSequential).await?;
+    }
+    ensemble.wait_until_in_sync()?;
+    let saved = backup(ports[0], &home)?;
+    // The restore ends this session, and with it the writes.
+    let writer = tokio::spawn(write_forever(client.bind_session(), 0));
+    let output = restore_running(&saved.file, &ports, &["--without-ephemerals"])?;
+    writer.abort();
+    assert_eq!(output.code, 0, "{output:?}\n{}", ensemble.log_tails());
+    for phase in ["restored", "after kill -9"] {
+        for member in ensemble.members() {
+            assert_eq!(znodes(&member.connect_string()).await?, ["before", "zookeeper"], "{phase}");
+            assert!(member.log().contains("before-restore.") && !member.log().contains("leader's snapshot"));
+        }
+        ensemble.kill_members(&[1, 2, 3])?;
+        ensemble.start_all()?;
+        ensemble.wait_until_all_serve()?;
+    }
+    assert_eq!(backup(ports[2], &home)?.digest, saved.digest);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
     let mut ensemble = builder.start()?;
     let client = ensemble.connect_to(&[1]).await?;
     create_with_retry(&client, "/before").await?;
-    let file = snapshot(ports[0], "")?.body;
+    let file = backup(ports[0], &home)?.file;
     create_with_retry(&client, "/after").await?;
-    assert_eq!(upload(ports[0], "", &file)?.status, 409);
-    assert_eq!(upload(ports[0], "?force=true", &file)?.status, 200);
-    // The first restored member may already be the leader, in which case the second member needs no restore.
-    let second = upload(ports[1], "?force=true", &file)?;
-    assert!(second.status == 200 || second.text().contains("no action is needed"), "{}", second.text());
-    ensemble.wait("the new history", |all| {
-        all.members().iter().all(|it| it.health().is_some_and(|it| it.zxid.epoch() > 1000)).then_some(())
-    })?;
-    assert!(upload(ports[2], "?force=true", &file)?.text().contains("no action is needed"));
-    ensemble.kill_members(&[1, 2, 3])?;
-    ensemble.start_all()?;
-    ensemble.wait_until_all_serve()?;
+    let bytes = std::fs::read(&file)?;
+    assert_eq!(upload(ports[0], "?force=true", &bytes)?.status, 409);
+    for (ports, options, message) in [
+        (&ports[..2], &[][..], "the members [3] are not listed"),
+        (&ports[..1], &["--allow-missing-members"], "do not form a quorum"),
+        (&[ports[0], ports[1], ports[1]], &[], "the same member"),
+    ] {
+        let output = restore_running(&file, ports, options)?;
+        assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
+    }
+
+    // The command is killed after its first commit. The old and the restored history must not overwrite each other.
+    ensemble.wait_until_in_sync()?;
+    let zxid = &upload(ports[0], "?step=stage", &bytes)?.json()["new_zxid"];
+    assert_eq!(upload(ports[0], &format!("?step=commit&zxid={zxid}"), &[])?.status, 200);
+    ensemble.wait("member 1 does not refuse", |all| all.member(1).log().contains("refusing a leader").then_some(()))?;
+    assert_eq!(ensemble.member(1).health(), None);
+    assert_eq!(znodes(&ensemble.connect_string_of(&[2, 3])).await?, ["after", "before", "zookeeper"]);
+
+    let output = restore_running(&file, &ports, &[])?;
+    assert_eq!(output.code, 0, "{output:?}\n{}", ensemble.log_tails());
     for member in ensemble.members() {
         assert_eq!(znodes(&member.connect_string()).await?, ["before", "zookeeper"]);
     }
-    // A member without a leader cannot know whether the other members have one, so a restore still requires `force`.
-    ensemble.kill_members(&[2, 3])?;
-    ports[0].wait("/readyz", |reply| reply.status == 503)?;
-    assert!(upload(ports[0], "", &file)?.text().contains("?force=true"));
+    Ok(())
+}
+
+/// Regression test: Ctrl-C left the temporary file behind.
+#[test]
+fn interrupted_backup_leaves_no_file() -> TestResult {
+    let (home, listener) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
+    let mut command = binary::binary(binary::CargoProfile::Dev)?.command();
+    command.args(["backup", "--server", &listener.local_addr()?.to_string()]).arg(home.path().join("zk.backup"));
+    let mut child = process::KillOnDrop(command.spawn()?);
+    let (mut stream, _) = listener.accept()?;
+    stream.read_exact(&mut [0; 4])?;
+    stream.write_all(b"HTTP/1.1 200 OK\r\nlast_zxid: 0x1\r\nContent-Length: 1000\r\n\r\nZKSN")?;
+    assert_eq!(home.path().read_dir()?.count(), 1);
+    process::signal(child.id(), "INT")?;
+    let status = child.wait()?;
+    assert_eq!((home.path().read_dir()?.count(), status.code()), (0, Some(1)));
     Ok(())
 }
 
@@ -179,6 +239,13 @@ fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Re
     offline::run(&[&["restore"], options].concat(), &[file, &member.config_path()])
 }
 
+/// Runs `menagerie restore --server` on the members with these ports.
+fn restore_running(file: &Path, ports: &[AdminPort], options: &[&str]) -> std::io::Result<ToolOutput> {
+    let urls: Vec<String> = ports.iter().map(|http| format!("http://127.0.0.1:{}", http.0)).collect();
+    let auth = file.with_file_name("auth");
+    offline::run(&[&["restore", "--server", &urls.join(",")][..], options, &["--auth-file"]].concat(), &[&auth, file])
+}
+
 fn snapshot(http: AdminPort, query: &str) -> std::io::Result<HttpResponse> {
     http.send("GET", &format!("/commands/snapshot{query}"), Some(SUPER_USER), &[])
 }
@@ -197,12 +264,14 @@ async fn znodes(hosts: &str) -> TestResult<Vec<String>> {
     Ok(names)
 }
 
-/// Creates, updates and deletes znodes in a loop to generate load. Errors are ignored.
+/// Creates, updates and deletes znodes in a loop to generate load, until the session expires.
 async fn write_forever(client: Client, writer: u32) {
     for round in 0..u32::MAX {
         let path = |round: u32| format!("/{writer}-{round}");
         let _ = client.create(&path(round), vec![7; 1000], CreateMode::Persistent).await;
         let _ = client.set_data(&path(round / 2), round.to_string(), -1).await;
-        let _ = client.delete(&path(round / 3), -1).await;
+        if client.delete(&path(round / 3), -1).await.is_err_and(|error| error.is_session_expired()) {
+            return;
+        }
     }
 }

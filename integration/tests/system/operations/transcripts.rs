@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::security::tls::TlsConfig;
+use menagerie_core::storage::{self, RealDisk};
 use menagerie_core::wire::{Acl, CreateMode, Perms};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
@@ -96,6 +97,8 @@ async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
 
     server.kill()?;
     fs::write(&file, torn)?;
+    // A real torn write was never acknowledged, so nothing else records it.
+    storage::forget_history(&RealDisk, &server.data_dir().join("version-2"))?;
     server.start_again()?;
     check_quote("internals/storage-format.md", "restored", || server.log())
 }

@@ -3,6 +3,9 @@
 //! State is never swapped under a running replica. The upload is validated and written to disk, the replica thread
 //! halts, the client gets its response, and the server restarts. Recovery then follows the same path as after a crash
 //! at that point.
+//!
+//! An ensemble must switch as a whole, so `menagerie restore --server` uses the `step` parameter. It stages the backup
+//! on every member, which is slow but changes nothing, and then commits it on every member, which is one rename.
 
 use std::fs::File;
 use std::io::Write;
@@ -21,9 +24,9 @@ use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::LoopEvent;
-use crate::server::{PauseGuard, ServerContext};
+use crate::server::{PauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
-use crate::wire::ErrorCode;
+use crate::wire::{ErrorCode, Zxid};
 
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
@@ -34,16 +37,26 @@ pub(super) async fn handle(
     if !context.config.admin.restore_enabled {
         return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }
-    // An ensemble member needs `force` even if it has no leader: it may only be partitioned, and would win the next
-    // election with the restored data.
-    if context.config.is_distributed() && !parameter(&request, "force", false)? {
-        let message = "this server is an ensemble member, so the file would replace the data of the whole \
-            ensemble: to do that, send it to a majority of the members with ?force=true";
-        return Err(AdminError::new(StatusCode::CONFLICT, message));
-    }
+    let step: fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError> = match request
+        .query("step")
+        .as_deref()
+    {
+        Some("status") => return blocking(context, status).await,
+        Some("stage") => stage,
+        Some("commit") => commit,
+        Some("abort") => abort,
+        Some(_) => return Err(AdminError::new(StatusCode::BAD_REQUEST, "step: use status, stage, commit or abort")),
+        // This also applies to a member without a leader, which may only be partitioned.
+        None if context.config.is_distributed() => {
+            let message = "this server is an ensemble member, and all members must be restored together: run \
+                    `menagerie restore FILE --server URL,URL,...`";
+            return Err(AdminError::new(StatusCode::CONFLICT, message));
+        }
+        None => restore,
+    };
     let guard = transfers.try_lock(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
     blocking(context, move |context| {
-        let restored = restore(context, &mut request).inspect_err(|error| {
+        let restored = step(context, &mut request).inspect_err(|error| {
             context.metrics.backups.restores_failed.add(1);
             tracing::warn!(error = %error.error, "restore from backup failed");
         });
@@ -54,27 +67,69 @@ pub(super) async fn handle(
     .await
 }
 
+/// Restores a standalone server in one request.
 fn restore(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpResponse, AdminError> {
+    let (backup, mut response) = prepare(context, request)?;
+    storage::commit_restore(disk().as_ref(), &context.snapshot_dir, &backup).map_err(AdminError::failed)?;
+    halt(context, &request.peer, backup.tree.last_zxid());
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    Ok(response)
+}
+
+/// Reports the server's members, epoch and state, with which the client plans a restore and waits for its end.
+fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
+    let is_member = context.config.is_distributed();
+    let is_serving = !is_member || *context.roles.borrow() != ZabRole::Looking;
+    let members = is_member.then(|| context.members().to_string());
+    let zxid = context.shared.tree().last_zxid();
+    let fields = json!({
+        "server_id": context.config.server_id,
+        "members": members,
+        "epoch": highest_epoch(context)?,
+        "zxid": zxid.0,
+        "serving": is_serving && !context.is_restored(),
+    });
+    Ok(success("restore", &fields))
+}
+
+fn stage(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpResponse, AdminError> {
+    let (backup, response) = prepare(context, request)?;
+    storage::stage_restore(disk().as_ref(), &context.snapshot_dir, &backup).map_err(AdminError::failed)?;
+    Ok(response)
+}
+
+/// Commits the staged backup. The connection stays open, so that the client can keep every member halted until all of
+/// them have committed.
+fn commit(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpResponse, AdminError> {
+    let (zxid, epoch) = (Zxid(parameter(request, "zxid", 0)?), highest_epoch(context)?);
+    if zxid.epoch() <= epoch {
+        let message = format!("this server is already in epoch {epoch}, so it cannot start a history at {zxid}");
+        return Err(AdminError::new(StatusCode::CONFLICT, message));
+    }
+    storage::commit_staged_restore(disk().as_ref(), &context.snapshot_dir, zxid).map_err(AdminError::failed)?;
+    halt(context, &request.peer, zxid);
+    Ok(success("restore", &json!({})))
+}
+
+fn abort(context: &ServerContext, _: &mut HttpRequest) -> Result<HttpResponse, AdminError> {
+    storage::discard_staged_restore(disk().as_ref(), &context.snapshot_dir).map_err(AdminError::failed)?;
+    Ok(success("restore", &json!({})))
+}
+
+/// Receives the backup and makes it the start of a new history. Also returns the response that describes it.
+fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup, HttpResponse), AdminError> {
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
     let epochs_ahead = parameter(request, "epochs_ahead", RestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
     let backup_zxid = backup.tree.last_zxid();
-    let epochs_ahead = required_epochs_ahead(context, backup_zxid.epoch(), epochs_ahead)?;
+    // The new history must start above this server's epoch. The client detects members that arrive at different zxids.
+    let epochs_ahead = epochs_ahead.max(highest_epoch(context)?.saturating_add(1).saturating_sub(backup_zxid.epoch()));
     backup
         .start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })
         .map_err(|error| backup_error(&error))?;
-    storage::commit_restore(disk().as_ref(), &context.snapshot_dir, &backup).map_err(AdminError::failed)?;
-    tracing::warn!(
-        zxid = %backup_zxid,
-        remote = %request.peer.address,
-        "replacing this server's data with a backup; restarting"
-    );
-    halt(context, &request.peer);
     let fields =
         json!({ "last_zxid": backup_zxid.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });
-    let mut response = success("restore", &fields);
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    Ok(response)
+    Ok((backup, success("restore", &fields)))
 }
 
 fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<Backup, AdminError> {
@@ -105,29 +160,16 @@ fn backup_error(error: &BackupError) -> AdminError {
     }
 }
 
-/// Returns how many epochs past the backup's epoch the restored history starts. It must exceed this server's epoch.
-///
-/// A standalone server raises `ahead` as needed. All members must use the same value, so on a member a value that is
-/// too small is an error for the operator to correct.
-fn required_epochs_ahead(context: &ServerContext, backup_epoch: u32, ahead: u32) -> Result<u32, AdminError> {
-    let accepted_epoch =
-        EpochFile::accepted(&context.snapshot_dir).read(disk().as_ref()).map_err(AdminError::failed)?;
-    let own = accepted_epoch.unwrap_or(0).max(context.shared.tree().last_zxid().epoch());
-    let needed = own.saturating_add(1).saturating_sub(backup_epoch);
-    if needed > ahead && context.config.is_distributed() {
-        let message = format!(
-            "this member is already in epoch {own}. If a majority has just been restored, it will sync from them \
-             and no action is needed; otherwise send the file to each member with ?epochs_ahead={}",
-            needed.saturating_add(ahead)
-        );
-        return Err(AdminError::new(StatusCode::CONFLICT, message));
-    }
-    Ok(needed.max(ahead))
+/// Returns the highest epoch that this server has accepted or used. Blocks on file I/O.
+fn highest_epoch(context: &ServerContext) -> Result<u32, AdminError> {
+    let accepted = EpochFile::accepted(&context.snapshot_dir).read(disk().as_ref()).map_err(AdminError::failed)?;
+    Ok(accepted.unwrap_or(0).max(context.shared.tree().last_zxid().epoch()))
 }
 
 /// Stops the replica thread from acknowledging writes. The thread exits only after this HTTP connection closes, so the
 /// response is sent before the server stops.
-fn halt(context: &ServerContext, peer: &HttpPeer) {
+fn halt(context: &ServerContext, peer: &HttpPeer, zxid: Zxid) {
+    tracing::warn!(%zxid, remote = %peer.address, "replacing this server's data with a backup; restarting");
     context.restored.store(true, Ordering::Release);
     let (release_tx, release_rx) = mpsc::channel();
     // Sending fails only if the replica thread has already exited.

@@ -102,7 +102,10 @@ fn menagerie_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
         "Transaction log fsyncs that exceeded fsync.warningthresholdms.",
         metrics.slow_syncs.get(),
     );
-    for (name, value) in monitor::queues(context) {
+    for (name, value) in monitor::own_counters(context) {
+        text.counter(&format!("menagerie_{name}_total"), &format!("As zk_menagerie_{name} in mntr."), value);
+    }
+    for (name, value) in monitor::own_gauges(context) {
         text.gauge(&format!("menagerie_{name}"), &format!("As zk_menagerie_{name} in mntr."), value);
     }
 }

@@ -130,7 +130,10 @@ impl LogHistoryReader {
             Some(open) => open,
             none => none.insert((open(&self.location, request)?, request.through)),
         };
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        // Only the first request of a DIFF has a size limit. Its reply starts with the learner's last transaction.
+        let start = range.take_start().filter(|_| request.max_bytes.is_some());
+        let mut entries: Vec<_> = start.map(|(zxid, payload)| LogEntry { zxid, payload }).into_iter().collect();
+        let mut bytes = 0;
         while bytes < MAX_CHUNK_BYTES
             && entries.len() < MAX_CHUNK_ENTRIES
             && let Some((zxid, payload)) = range.next_entry()?

@@ -99,7 +99,8 @@ fn range_over_the_byte_limit_returns_no_history() {
     fixture.readers.read(LINK, request(5, Some(all - 1)));
     assert!(fixture.next_chunk().is_none());
     fixture.readers.read(LINK, request(5, Some(all)));
-    assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(6));
+    let chunk = fixture.next_chunk().unwrap();
+    assert_eq!([chunk[0].zxid, chunk[1].zxid], [at(5), at(6)], "a DIFF starts with the learner's last transaction");
 }
 
 #[test]

@@ -204,6 +204,10 @@ impl ClientConnection {
             return;
         }
         host.begin_iteration(message);
+        if !host.context.shared.is_fresh(host.now_ms) {
+            host.end_iteration();
+            return pipeline.close();
+        }
         buffers::acquire(pipeline.output());
         let shared = Arc::clone(&host.context.shared);
         let mut view = LazyTreeGuard::new(&shared);

@@ -12,7 +12,7 @@ pub(crate) mod watches;
 use std::sync::atomic::Ordering;
 
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::{ServerContext, monitor};
+use crate::server::{DAMAGE_NOTICE_PREFIX, ServerContext, monitor};
 
 #[cfg(feature = "admin")]
 pub(crate) use dump::format_date;
@@ -72,7 +72,9 @@ pub(crate) async fn answer(
     }
     let is_serving = context.mode().is_some();
     if !is_serving && !ANSWERED_ALWAYS.contains(&word) {
-        return Some(NOT_SERVING.to_owned());
+        let reason = context.damage_explanation().filter(|_| word == "srvr");
+        let notice = reason.map(|reason| format!("{DAMAGE_NOTICE_PREFIX}{reason}\n")).unwrap_or_default();
+        return Some(format!("{NOT_SERVING}{notice}"));
     }
     match handler {
         FourLetterHandler::Text(text) => Some(text(context)),

@@ -83,6 +83,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) slow_syncs: AtomicCounter,
     pub(crate) ensemble: EnsembleMetrics,
     pub(crate) backups: BackupMetrics,
+    pub(crate) scrub: ScrubMetrics,
     /// Duration of each event-loop iteration, and the amount of work done in it.
     pub(crate) iteration_time: AtomicSummary,
     pub(crate) iteration_work: AtomicSummary,
@@ -93,11 +94,25 @@ pub(crate) struct ServerMetrics {
     pub(crate) replica_queue: AtomicUsize,
     /// Whether writes are paused for lack of disk space.
     pub(crate) disk_is_full: AtomicBool,
+    /// Number of times that files were purged because disk space was low.
+    pub(crate) low_space_purges: AtomicCounter,
     /// Gauge of the log entries queued for the disk thread.
     pub(crate) disk_queue: AtomicUsize,
     /// Stall timers for the current event-loop iteration and the current log write.
     pub(crate) in_iteration: BusyTimer,
     pub(crate) in_log_write: BusyTimer,
+}
+
+/// The results of scrubbing since startup. `srst` does not reset them.
+#[derive(Debug, Default)]
+pub(crate) struct ScrubMetrics {
+    /// Passes after which the files were intact.
+    pub(crate) passes: AtomicCounter,
+    pub(crate) bytes: AtomicCounter,
+    pub(crate) damage_found: AtomicCounter,
+    pub(crate) repairs: AtomicCounter,
+    /// Whether damage has been found and not yet repaired.
+    pub(crate) is_damaged: AtomicBool,
 }
 
 impl ServerMetrics {
@@ -117,7 +132,7 @@ impl ServerMetrics {
         self.proposal_sizes.reset();
     }
 
-    fn counters(&self) -> [&AtomicCounter; 31] {
+    fn counters(&self) -> [&AtomicCounter; 32] {
         [
             &self.packets_received,
             &self.packets_sent,
@@ -143,6 +158,7 @@ impl ServerMetrics {
             &self.diffs_sent,
             &self.snapshots_sent,
             &self.slow_readers_closed,
+            &self.low_space_purges,
             &self.slow_syncs,
             &self.backups.snapshots_failed,
             &self.backups.snapshots_limited,

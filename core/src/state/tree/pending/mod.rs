@@ -85,6 +85,12 @@ pub struct PendingTree {
     digest: u64,
     /// The value of `digest` before the write that is being validated.
     digest_before: u64,
+    /// Each pending change of the data size in bytes, in zxid order.
+    size_changes: VecDeque<(Zxid, i64)>,
+    /// The sum of `size_changes`.
+    growth: i64,
+    /// The number of entries that the write being validated has added to `size_changes`.
+    new_size_changes: usize,
 }
 
 impl PendingTree {
@@ -99,12 +105,20 @@ impl PendingTree {
             ephemerals: BTreeSet::new(),
             digest: tree.digest(),
             digest_before: tree.digest(),
+            size_changes: VecDeque::new(),
+            growth: 0,
+            new_size_changes: 0,
         }
     }
 
     /// Returns the digest that the tree will have once all proposals are applied.
     pub fn digest(&self) -> u64 {
         self.digest
+    }
+
+    /// Returns the value of [`DataTree::approximate_data_size`] once all proposals are applied, in bytes.
+    pub fn data_size(&self, tree: &DataTree) -> u64 {
+        tree.approximate_data_size().saturating_add_signed(self.growth)
     }
 
     /// Returns the pending state of the znode at `path`, or `None` if it will not exist.
@@ -124,6 +138,7 @@ impl PendingTree {
     pub fn begin(&mut self) {
         self.undo.clear();
         self.digest_before = self.digest;
+        self.new_size_changes = 0;
     }
 
     /// Undoes all changes since [`PendingTree::begin`].
@@ -141,6 +156,9 @@ impl PendingTree {
             }
         }
         self.digest = self.digest_before;
+        for _ in 0..std::mem::take(&mut self.new_size_changes) {
+            self.growth -= self.size_changes.pop_back().map_or(0, |(_, bytes)| bytes);
+        }
     }
 
     /// Records the effect of a validated transaction. For a multi, call this once for each operation.
@@ -173,6 +191,9 @@ impl PendingTree {
 
     /// Drops the changes up to and including `zxid`, which the tree now contains.
     pub fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, bytes)) = self.size_changes.pop_front_if(|(of, _)| *of <= zxid) {
+            self.growth -= bytes;
+        }
         while let Some((of, key)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
             // Keep the entry if a later proposal also changes it.
             if self.entries.get(key).is_some_and(|entry| entry.zxid == of) {
@@ -288,11 +309,22 @@ impl OverlayWriter<'_> {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
+            self.resize(at.path.len() + node.state.data_length, 0);
         }
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
             self.count_children(LocatedNode { handle, path }, |children| children.saturating_sub(1));
+        }
+    }
+
+    /// Records that a znode's share of the data size changes from `before` to `after` bytes.
+    fn resize(&mut self, before: usize, after: usize) {
+        let bytes = after as i64 - before as i64;
+        if bytes != 0 {
+            self.pending.size_changes.push_back((self.zxid, bytes));
+            self.pending.growth += bytes;
+            self.pending.new_size_changes += 1;
         }
     }
 
@@ -332,6 +364,7 @@ impl ZnodeStore for OverlayWriter<'_> {
         let open = self.tree.acls.get(AclKey::OPEN);
         let acl = if **open == *acl { Arc::clone(open) } else { acl.into() };
         let state = PendingNode { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
+        self.resize(0, path.len() + state.data_length);
         self.pending.put(key, Some(ChangedNode { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         NodeHandle::Changed(key)
@@ -347,11 +380,14 @@ impl ZnodeStore for OverlayWriter<'_> {
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
+        let after = data.map_or(0, <[u8]>::len);
+        let mut before = after;
         self.change(at, |node| {
             node.body_crc = digest::body_crc(at.path, data);
-            node.state.data_length = data.map_or(0, <[u8]>::len);
+            before = std::mem::replace(&mut node.state.data_length, after);
             change(&mut node.state.stat);
         });
+        self.resize(before, after);
     }
 
     fn set_acl(&mut self, at: LocatedNode<'_, NodeHandle>, acl: &[Acl]) {

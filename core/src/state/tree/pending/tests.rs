@@ -50,6 +50,7 @@ fn assert_predicts(tree: &DataTree, pending: &PendingTree, applied: &DataTree) {
         assert_eq!(pending.node(tree, path), empty_overlay.node(applied, path), "{path}");
     }
     assert_eq!(pending.digest(), applied.digest());
+    assert_eq!(pending.data_size(tree), applied.approximate_data_size());
 }
 
 #[test]

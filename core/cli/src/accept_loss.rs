@@ -1,0 +1,83 @@
+//! `menagerie accept-loss`: lets a server that has lost data continue with the data that is still readable.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use menagerie_core::server::{ServerConfig, version_dir};
+use menagerie_core::storage::{self, Disk, RealDisk, RecoverOptions};
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::ensemble::MemberRole;
+
+/// The arguments of `menagerie accept-loss`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct AcceptLossOptions {
+    /// Configuration file of the server that has lost data
+    #[arg(value_name = "zoo.cfg")]
+    config: String,
+    /// Continue even if no transaction is left on this server
+    #[arg(long)]
+    empty: bool,
+}
+
+const AFTER_HELP: &str = "\
+A damaged ensemble member repairs itself if a quorum of the other members is intact. Use this command only if there is \
+no such quorum, or for a standalone server. Acknowledged writes that no running member can read are lost.
+
+Start every member that can still run, then run this as the server's user on one damaged member at a time, until \
+there is a leader. Start with the member that has the most data left, which `menagerie log verify` shows: a quorum of \
+empty members would elect an empty tree. A running member restarts by itself. The old files are moved to \
+version-2/damaged.<zxid>.
+
+Exit codes: 0 accepted, 1 refused or failed, 2 bad arguments or configuration.";
+
+/// Runs the command and returns its exit code. `jvm_flags` are the flags that the server is started with.
+pub(crate) fn run(options: &AcceptLossOptions, jvm_flags: &str) -> u8 {
+    let outcome = ServerConfig::from_args_and_flags(std::slice::from_ref(&options.config), jvm_flags)
+        .map_err(|error| (2, error.to_string()))
+        .and_then(|config| accept(&config, options.empty).map_err(|error| (1, error)));
+    match outcome {
+        Ok(text) => {
+            // A failure to print the result must not change the exit code.
+            let _ = writeln!(io::stdout(), "{text}");
+            0
+        }
+        Err((code, error)) => {
+            note!("error: {error}");
+            code
+        }
+    }
+}
+
+fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
+    let own = config.ensemble.as_ref().zip(config.server_id).and_then(|(all, id)| all.members.get(&id));
+    if config.is_distributed() && own.is_none_or(|own| own.role != MemberRole::Participant) {
+        return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
+    }
+    let dir = version_dir(&config.data_dir);
+    let left = last_readable_zxid(config).map_err(|error| error.to_string())?;
+    if left == Zxid::ZERO && !may_be_empty {
+        return Err("no transaction is left on this server, and a quorum of empty members would elect an empty tree. \
+                    First accept the loss on each damaged member that has data left. If there is still no leader, \
+                    repeat this command with --empty"
+            .to_owned());
+    }
+    match storage::accept_loss(&RealDisk, &dir).map_err(|error| error.to_string())? {
+        Some(reason) => Ok(format!(
+            "accepted the loss: {reason}\nThe data up to zxid {left} is left. If this server is stopped, start it. A \
+             running member restarts by itself."
+        )),
+        None => Err(format!(
+            "no loss is recorded in {}. A server checks its files when it starts; see `menagerie status`",
+            dir.display()
+        )),
+    }
+}
+
+fn last_readable_zxid(config: &ServerConfig) -> Result<Zxid, storage::Error> {
+    let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
+    let (trust_empty, max_entry_bytes) = (config.snapshot_trust_empty, config.max_entry_bytes());
+    let (disk, options): (Arc<dyn Disk>, _) =
+        (Arc::new(RealDisk), RecoverOptions { trust_empty, max_entry_bytes, seed: 0 });
+    Ok(storage::readable_prefix(&disk, &snap_dir, &log_dir, &options)?.tree.last_zxid())
+}

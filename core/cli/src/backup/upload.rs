@@ -1,0 +1,210 @@
+//! `menagerie restore --server`: replaces the data of a running ensemble, in two phases.
+//!
+//! First every member receives, verifies and stores the backup, while the ensemble keeps serving its old data. A
+//! failure in this phase changes nothing. Then every member commits the backup and halts. The members restart only when
+//! all have committed, so no restored member meets a leader with the old data.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Uri;
+use menagerie_core::storage::RestoreOptions;
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::QuorumVerifier;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use super::error::BackupCommandError;
+use super::http::{self, HttpOptions, OpenConnection};
+use super::{HistoryOptions, describe, read_backup};
+use crate::signals::SignalReceiver;
+
+/// Timeout for requests that transfer no data.
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Interval between checks of whether a restarted member serves.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The arguments of `menagerie restore` for running servers.
+#[derive(Debug, clap::Args)]
+pub(super) struct UploadOptions {
+    /// URLs of the HTTP ports of all members, separated by commas
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    server: Vec<Uri>,
+    #[command(flatten)]
+    http: HttpOptions,
+    /// Proceed although some members are not listed; the listed ones must form a quorum
+    #[arg(long, requires = "server")]
+    allow_missing_members: bool,
+    /// Give up if one upload, or the restart, takes this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    timeout: u64,
+}
+
+/// A server's response to the step `status`.
+#[derive(Debug, Deserialize)]
+struct ServerStatus {
+    server_id: Option<i64>,
+    /// The ensemble's configuration, or `None` for a standalone server.
+    members: Option<String>,
+    /// The highest epoch that the server has accepted or used.
+    epoch: u32,
+    zxid: i64,
+    serving: bool,
+}
+
+pub(super) async fn run(
+    file: &Path,
+    history: &HistoryOptions,
+    options: &UploadOptions,
+) -> Result<String, BackupCommandError> {
+    // The handlers stay installed, so that a signal cannot end the process between two commits.
+    let mut signals = SignalReceiver::install().unwrap_or_default();
+    let staged = tokio::select! {
+        staged = options.stage(file, history) => staged,
+        _ = signals.recv() => Err(BackupCommandError::Interrupted),
+    };
+    let (zxid, summary) = match staged {
+        Ok(staged) => staged,
+        Err(error) => {
+            options.abort().await;
+            return Err(error);
+        }
+    };
+    options.commit(zxid).await?;
+    for url in &options.server {
+        let wait = timeout(Duration::from_secs(options.timeout), options.wait_until_serving(url, zxid));
+        let is_serving = tokio::select! {
+            waited = wait => waited.is_ok(),
+            _ = signals.recv() => false,
+        };
+        if !is_serving {
+            return Err(BackupCommandError::NotServing(url.to_string()));
+        }
+    }
+    Ok(summary)
+}
+
+impl UploadOptions {
+    /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
+    /// once the restore is complete.
+    async fn stage(&self, file: &Path, history: &HistoryOptions) -> Result<(Zxid, String), BackupCommandError> {
+        let HistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+        let mut statuses = Vec::new();
+        for url in &self.server {
+            statuses.push(self.status(url).await?);
+        }
+        check_members(&statuses, self.allow_missing_members).map_err(BackupCommandError::WrongServers)?;
+        let mut backup = read_backup(file, allow_fuzzy).await?;
+        let before = describe(&backup);
+        // Count from the servers' epoch if it is higher than the backup's, so that a restore can be repeated.
+        let epoch = statuses.iter().map(|status| status.epoch).max().unwrap_or(0);
+        let epochs_ahead = epochs_ahead.saturating_add(epoch.saturating_sub(backup.tree.last_zxid().epoch()));
+        backup.start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })?;
+        let (zxid, after) = (backup.tree.last_zxid(), describe(&backup));
+        drop(backup);
+        let body = Bytes::from(std::fs::read(file).map_err(BackupCommandError::file(file))?);
+        let step = format!(
+            "stage&epochs_ahead={epochs_ahead}&without_ephemerals={without_ephemerals}&allow_fuzzy={allow_fuzzy}"
+        );
+        let mut lines = vec![format!("{}: {before}", file.display())];
+        for url in &self.server {
+            let (staged, _) = self.send(url, &step, body.clone(), Duration::from_secs(self.timeout)).await?;
+            if staged["new_zxid"] != zxid.0 {
+                return Err(BackupCommandError::WrongServers(format!("{url} would not start at zxid {zxid}")));
+            }
+            lines.push(format!("{url}: {after}"));
+        }
+        Ok((zxid, lines.join("\n")))
+    }
+
+    /// Commits the staged backup on every server. A server restarts when its connection is dropped.
+    async fn commit(&self, zxid: Zxid) -> Result<(), BackupCommandError> {
+        let (step, mut halted, mut failure) = (format!("commit&zxid={}", zxid.0), Vec::new(), None);
+        // Continue after a failure: the restore cannot be undone, and the other members may still form a quorum.
+        for url in &self.server {
+            match self.send(url, &step, Bytes::new(), STEP_TIMEOUT).await {
+                Ok((_, connection)) => halted.push(connection),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        drop(halted);
+        failure.map_or(Ok(()), |error| Err(BackupCommandError::PartlyRestored(Box::new(error))))
+    }
+
+    /// Asks the servers to delete the staged backup. A copy that remains is harmless, and the next restore replaces it.
+    async fn abort(&self) {
+        for url in &self.server {
+            let _ = self.send(url, "abort", Bytes::new(), STEP_TIMEOUT).await;
+        }
+    }
+
+    async fn wait_until_serving(&self, url: &Uri, zxid: Zxid) {
+        while !self.status(url).await.is_ok_and(|status| status.serving && status.zxid >= zxid.0) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn status(&self, url: &Uri) -> Result<ServerStatus, BackupCommandError> {
+        let (status, _) = self.send(url, "status", Bytes::new(), STEP_TIMEOUT).await?;
+        serde_json::from_value(status)
+            .map_err(|_| BackupCommandError::WrongServers(format!("{url} is not a Menagerie server")))
+    }
+
+    /// Runs one step of the restore on one server, and returns the fields of its response.
+    async fn send(
+        &self,
+        url: &Uri,
+        step: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> Result<(Value, OpenConnection), BackupCommandError> {
+        let exchange = async {
+            let (response, connection) = self.http.request(url, &format!("restore?step={step}"), Some(body)).await?;
+            let (status, fields) = (response.status(), http::json(response).await);
+            if status.is_success() && fields.get("error") == Some(&Value::Null) {
+                return Ok((fields, connection));
+            }
+            let reason = fields["error"].as_str().unwrap_or("unexpected response").to_owned();
+            Err(BackupCommandError::Refused { url: url.to_string(), status, reason })
+        };
+        let timed_out =
+            |_| BackupCommandError::Unreachable { url: url.to_string(), source: io::ErrorKind::TimedOut.into() };
+        timeout(limit, exchange).await.map_err(timed_out)?
+    }
+}
+
+/// Checks that the servers are one standalone server, or the members of one ensemble. Returns the reason if not.
+fn check_members(statuses: &[ServerStatus], allow_missing: bool) -> Result<(), String> {
+    if let [ServerStatus { members: None, .. }] = statuses {
+        return Ok(());
+    }
+    let configs = statuses.iter().map(|status| status.members.as_ref()?.parse::<EnsembleConfig>().ok());
+    let configs = configs.collect::<Option<Vec<_>>>().unwrap_or_default();
+    // Compare ids and ports only, because each member may list its own host as 0.0.0.0.
+    let ports = |config: &EnsembleConfig| -> Vec<(i64, Option<u16>)> {
+        config.members.iter().map(|(id, member)| (*id, member.addresses.first().map(|at| at.quorum_port))).collect()
+    };
+    let Some(config) = configs.first().filter(|first| configs.iter().all(|other| ports(other) == ports(first))) else {
+        return Err("the servers do not have the same member list".to_owned());
+    };
+    let listed: BTreeSet<i64> = statuses.iter().filter_map(|status| status.server_id).collect();
+    if listed.len() < statuses.len() {
+        return Err("two of the URLs lead to the same member".to_owned());
+    }
+    let missing: Vec<i64> = config.members.keys().copied().filter(|id| !listed.contains(id)).collect();
+    if !missing.is_empty() && !allow_missing {
+        return Err(format!(
+            "the members {missing:?} are not listed in --server. If they are gone, add --allow-missing-members, and \
+             move their data aside before you start them again"
+        ));
+    }
+    if !QuorumVerifier::of(config).is_met(|id| listed.contains(&id)) {
+        return Err(format!("without the members {missing:?}, the listed ones do not form a quorum"));
+    }
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! Checks the tree against the digests in transactions, and acts on the leader's comparison of all members' trees.
+//!
+//! A mismatch with a transaction's digest proves little. The tree may come from a fuzzy snapshot and be ahead of the
+//! log, the leader's tree may be the wrong one, and a ZooKeeper leader miscalculates some digests. A mismatch therefore
+//! only starts a comparison, and only the verdict of a quorum discards a tree.
+
+use super::{Replica, TreeStatus};
+use crate::state::tree::DataTree;
+use crate::wire::Zxid;
+use crate::wire::jute::Decode;
+use crate::wire::quorum::DigestVerdict;
+use crate::wire::txn::{DIGEST_VERSION, TxnRecord};
+use crate::zab::{RecentLog, ZabInput, ZabRole};
+
+/// Under a ZooKeeper leader, mismatches are reported once they have lasted for this many transactions and ticks. Such a
+/// leader carries a miscalculated digest forward only until it has no outstanding proposals.
+const MIN_UNCONFIRMED_TXNS: u64 = 16;
+const MIN_UNCONFIRMED_TICKS: u64 = 5;
+
+/// The results of checking the tree's digest.
+#[derive(Debug, Default)]
+pub(super) struct DigestCheck {
+    /// Whether the tree may reflect transactions after the last applied one. Such a tree is never served.
+    pub(super) is_fuzzy: bool,
+    /// Whether new clients are refused because the tree is suspect and the verdict is outstanding.
+    pub(super) awaits_verdict: bool,
+    is_disputed: bool,
+    /// Set while the latest digest in a transaction differs from the tree's.
+    mismatches: Option<MismatchRun>,
+}
+
+/// Consecutive transactions whose digests differed from the tree's.
+#[derive(Debug, Default)]
+struct MismatchRun {
+    txns: u64,
+    /// The time of the first one, in monotonic milliseconds.
+    since_ms: u64,
+    is_logged: bool,
+    /// Whether a quorum has confirmed the tree, which means that the digests in the transactions are wrong.
+    is_refuted: bool,
+}
+
+impl DigestCheck {
+    /// Compares a recovered tree with the last digest in its log. They differ if the log ends before all changes in a
+    /// fuzzy snapshot.
+    pub(super) fn after_recovery(tree: &DataTree, log: &RecentLog) -> Self {
+        let mut entries = log.after(log.base()).rev();
+        let logged = entries.find_map(|entry| digest_in(&TxnRecord::from_bytes(&entry.payload).ok()?));
+        let differs = logged.is_some_and(|logged| logged != tree.digest());
+        DigestCheck { is_fuzzy: differs, mismatches: differs.then(MismatchRun::default), ..DigestCheck::default() }
+    }
+}
+
+impl Replica {
+    /// Compares the digest in `record` with `actual`, the tree's digest after applying it.
+    pub(super) fn check_digest(&mut self, record: &TxnRecord, actual: u64) {
+        let Some(expected) = digest_in(record).filter(|_| self.config.digest_enabled) else { return };
+        if expected == actual {
+            if self.digests.mismatches.take().is_some() {
+                self.publish_tree_status();
+            }
+            return;
+        }
+        let now_ms = self.now.monotonic_ms;
+        let is_reliable = self.is_leader() || self.peer.compares_digests();
+        let run = self.digests.mismatches.get_or_insert_with(|| MismatchRun { since_ms: now_ms, ..Default::default() });
+        run.txns += 1;
+        let has_lasted =
+            run.txns >= MIN_UNCONFIRMED_TXNS && now_ms - run.since_ms >= MIN_UNCONFIRMED_TICKS * self.config.tick_ms;
+        if self.role == ZabRole::Looking {
+            self.digests.is_fuzzy = true;
+        } else if is_reliable || has_lasted {
+            self.shared.counters().count_mismatch();
+            if !std::mem::replace(&mut run.is_logged, true) {
+                tracing::error!(
+                    zxid = %record.header.zxid,
+                    expected = format_args!("{expected:#x}"),
+                    actual = format_args!("{actual:#x}"),
+                    can_compare = self.peer.compares_digests(),
+                    "tree digest mismatch: this server's tree or the leader's has diverged; nothing is discarded \
+                     unless a quorum agrees on which"
+                );
+                self.request_verdict();
+            }
+        }
+        self.publish_tree_status();
+    }
+
+    /// Reports the result of [`DigestCheck::after_recovery`] to Zab and to other threads.
+    pub(super) fn report_recovered_digest(&mut self) {
+        if self.digests.mismatches.is_some() {
+            self.peer.handle(self.now.monotonic_ms, ZabInput::DigestMismatch);
+        }
+        self.publish_tree_status();
+    }
+
+    /// Forgets all results, because the tree is about to be replaced by one from a fuzzy snapshot.
+    pub(super) fn reset_digest_check(&mut self) {
+        self.digests = DigestCheck { is_fuzzy: true, ..DigestCheck::default() };
+        self.publish_tree_status();
+    }
+
+    /// Marks the tree as exact when the member starts to serve. A leader allows that only after sending every commit
+    /// that its snapshot may reflect.
+    pub(super) fn end_fuzzy_replay(&mut self) {
+        if std::mem::take(&mut self.digests.is_fuzzy) {
+            // The digests recorded so far match no real state.
+            self.shared.tree_mut().clear_digest_log();
+        }
+        self.digests.awaits_verdict = false;
+        if let Some(run) = &mut self.digests.mismatches {
+            *run = MismatchRun { since_ms: self.now.monotonic_ms, ..MismatchRun::default() };
+            self.request_verdict();
+        }
+        self.publish_tree_status();
+    }
+
+    fn request_verdict(&mut self) {
+        if self.peer.compares_digests() {
+            self.digests.awaits_verdict = true;
+            self.peer.handle(self.now.monotonic_ms, ZabInput::DigestMismatch);
+        }
+    }
+
+    /// Answers Zab's request for the tree's digest at `zxid`.
+    pub(super) fn on_digest_requested(&mut self, zxid: Zxid) {
+        let digest = (self.applied == zxid && !self.digests.is_fuzzy).then(|| self.shared.tree().digest());
+        self.peer.handle(self.now.monotonic_ms, ZabInput::Digest { zxid, digest });
+    }
+
+    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: DigestVerdict) {
+        self.digests.awaits_verdict = verdict == DigestVerdict::Outvoted;
+        match verdict {
+            DigestVerdict::NotCompared => {}
+            DigestVerdict::Confirmed | DigestVerdict::Unopposed => {
+                if std::mem::take(&mut self.digests.is_disputed) {
+                    tracing::info!(%zxid, ?verdict, "this member's tree is no longer disputed");
+                }
+                if let Some(run) = &mut self.digests.mismatches {
+                    run.is_refuted |= verdict == DigestVerdict::Confirmed;
+                }
+            }
+            DigestVerdict::Disputed if self.digests.is_disputed => {}
+            DigestVerdict::Disputed => {
+                self.digests.is_disputed = true;
+                self.shared.counters().count_mismatch();
+                tracing::error!(
+                    %zxid,
+                    "the members' trees differ and no quorum agrees on one; all keep their data and keep serving. \
+                     Start any member that is down; the leader's log lists the digests"
+                );
+            }
+            DigestVerdict::Outvoted => {
+                self.digests.is_disputed = true;
+                self.shared.counters().count_mismatch();
+                self.shared.counters().count_outvoted();
+                tracing::error!(
+                    %zxid,
+                    "this member's tree differs from that of a quorum; it stops serving until it has a new copy"
+                );
+                let reason = format!("the tree at {zxid} differed from that of a quorum");
+                self.peer.handle(self.now.monotonic_ms, ZabInput::Damaged { reason });
+            }
+        }
+        self.publish_tree_status();
+    }
+
+    fn publish_tree_status(&self) {
+        let DigestCheck { is_fuzzy, is_disputed, mismatches, .. } = &self.digests;
+        self.shared.set_tree_status(if *is_fuzzy {
+            TreeStatus::Fuzzy
+        } else if *is_disputed {
+            TreeStatus::Disputed
+        } else if mismatches.as_ref().is_some_and(|run| !run.is_refuted) {
+            TreeStatus::Suspect
+        } else {
+            TreeStatus::Exact
+        });
+    }
+}
+
+/// Returns the tree digest in `record`, if it has one of the version that this server calculates.
+fn digest_in(record: &TxnRecord) -> Option<u64> {
+    let digest = record.digest.as_ref().filter(|digest| digest.version == DIGEST_VERSION)?;
+    Some(digest.tree_digest.cast_unsigned())
+}

@@ -1,0 +1,143 @@
+//! Bounded staleness: a member serves only while it has applied everything that was committed `syncLimit` ago.
+//!
+//! Twice per tick, each member sends a probe to the leader, and the leader to itself. The answer follows all earlier
+//! commits through the network and the backlog. Once it is processed, the state is therefore at least as recent as the
+//! time at which the probe was sent. Only this member's monotonic clock is used.
+//!
+//! A member that lags closes its client connections but keeps replicating, because a quorum may need it.
+
+use std::collections::VecDeque;
+
+use super::{Replica, ReplicaOutput};
+use crate::zab::{ZabInput, ZabRole};
+
+/// How far a member lags. All times are in monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    /// Zab's role, which a learner adopts only once it has caught up. `None` without a leader, and when standalone.
+    role: Option<ZabRole>,
+    /// The time at which this member stops serving, or `None` if it has stopped or not yet started.
+    serves_until_ms: Option<u64>,
+    /// The send times of the unanswered probes, oldest first.
+    probes: VecDeque<u64>,
+    next_probe_ms: u64,
+    /// The shortest round trip in this role, starting with the duration of the synchronization.
+    min_round_trip_ms: u64,
+    /// Whether this member has left its leader because it kept falling behind.
+    has_fallen_behind: bool,
+    /// The earliest time at which to start serving.
+    not_before_ms: u64,
+    /// The time up to which session deadlines have been extended.
+    sessions_extended_to_ms: u64,
+}
+
+impl Freshness {
+    pub(super) fn due_ms(&self) -> u64 {
+        self.role.map_or(u64::MAX, |_| self.next_probe_ms.min(self.serves_until_ms.unwrap_or(u64::MAX)))
+    }
+}
+
+impl Replica {
+    /// Handles a role change in Zab. A learner starts serving only after a prompt answer to a probe, because a slow
+    /// synchronization leaves it behind.
+    pub(super) fn on_zab_role_changed(&mut self, role: ZabRole) {
+        let (now_ms, has_fallen_behind) = (self.now.monotonic_ms, self.freshness.has_fallen_behind);
+        if role == ZabRole::Looking {
+            self.freshness = Freshness { has_fallen_behind, ..Freshness::default() };
+            if self.role != role {
+                self.on_role_changed(role);
+            }
+            return;
+        }
+        let started_ms = self.peer.role_started_ms();
+        self.freshness = Freshness {
+            role: Some(role),
+            min_round_trip_ms: now_ms.saturating_sub(started_ms),
+            ..Freshness::default()
+        };
+        if !self.read_only.serving {
+            self.shared.set_fresh_until(0);
+        }
+        if matches!(role, ZabRole::Leading { .. }) {
+            // A quorum has confirmed this leader since the role started, unless that time belongs to a later role.
+            if !self.backlog.has_role_change() && !self.backlog.has_barrier() {
+                self.on_fresh_as_of(started_ms);
+            }
+            self.adopt_zab_role();
+        } else if has_fallen_behind {
+            // A snapshot catches up at once. Wait until it is clear that this member also keeps up.
+            self.freshness.not_before_ms = now_ms + self.peer.sync_limit_ms();
+        }
+        self.probe();
+    }
+
+    /// Stops serving if the state may be too old, and sends a probe if one is due.
+    pub(super) fn check_freshness(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        if self.freshness.role.is_none() {
+            return;
+        }
+        if self.freshness.serves_until_ms.take_if(|until_ms| *until_ms <= now_ms).is_some() {
+            tracing::warn!("this member may be more than syncLimit behind; not serving until it has caught up");
+            self.outputs.extend(self.clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
+        }
+        // Clients cannot keep their sessions alive while no quorum responds to the leader.
+        if self.is_leader()
+            && self.freshness.serves_until_ms.is_none()
+            && now_ms >= self.freshness.sessions_extended_to_ms
+        {
+            self.freshness.sessions_extended_to_ms = now_ms + self.config.tick_ms;
+            self.clients.sessions.extend_all(self.config.tick_ms);
+        }
+        if now_ms >= self.freshness.next_probe_ms {
+            self.probe();
+        }
+    }
+
+    fn probe(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        self.freshness.next_probe_ms = now_ms + (self.config.tick_ms / 2).max(1);
+        if self.backlog.has_role_change() {
+            return;
+        }
+        // A learner that is catching up has ever shorter round trips. If they grow, a snapshot may be faster.
+        let limit_ms = self.freshness.min_round_trip_ms + self.peer.init_limit_ms().max(self.peer.sync_limit_ms());
+        if self.freshness.probes.front().is_some_and(|sent_ms| now_ms > sent_ms + limit_ms) {
+            self.freshness.has_fallen_behind = !self.is_leader();
+            return self.peer.handle(now_ms, ZabInput::FallenBehind);
+        }
+        self.freshness.probes.push_back(now_ms);
+        self.peer.handle(now_ms, ZabInput::Probe);
+    }
+
+    pub(super) fn on_probe_answered(&mut self) {
+        let Some(sent_ms) = self.freshness.probes.pop_front() else { return };
+        let round_trip_ms = self.now.monotonic_ms.saturating_sub(sent_ms);
+        self.freshness.min_round_trip_ms = self.freshness.min_round_trip_ms.min(round_trip_ms);
+        self.on_fresh_as_of(sent_ms);
+    }
+
+    /// Extends the time for which this member serves. Resuming needs half the lag of stopping, to avoid flapping.
+    fn on_fresh_as_of(&mut self, as_of_ms: u64) {
+        let (now_ms, limit_ms) = (self.now.monotonic_ms, self.peer.sync_limit_ms());
+        if self.freshness.serves_until_ms.is_none() {
+            if now_ms > as_of_ms + limit_ms / 2 || now_ms < self.freshness.not_before_ms {
+                return;
+            }
+            if self.role != ZabRole::Looking {
+                tracing::info!("this member has caught up; serving again");
+            }
+        }
+        // No other member can commit without a member that is a quorum by itself.
+        let until_ms = if self.peer.is_quorum_by_itself() { u64::MAX } else { as_of_ms + limit_ms };
+        self.freshness.serves_until_ms = Some(until_ms);
+        self.shared.set_fresh_until(until_ms);
+        self.adopt_zab_role();
+    }
+
+    fn adopt_zab_role(&mut self) {
+        if let Some(role) = self.freshness.role.filter(|role| *role != self.role) {
+            self.on_role_changed(role);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Tests of digest mismatches that are no evidence of a wrong tree.
+
+use super::ensemble::TestEnsemble;
+use super::*;
+use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
+use crate::zab::{Epochs, LogEntry, RecentLog};
+
+/// Returns a transaction that changes no znode, and claims that the tree then has the digest `tree_digest`.
+fn claim(zxid: Zxid, tree_digest: i64) -> Bytes {
+    let txn = Txn::CreateSession { timeout_ms: 4_000 };
+    let header = TxnHeader { client_id: 9, zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+    TxnRecord { header, txn, digest: Some(TxnDigest { version: DIGEST_VERSION, tree_digest }) }.to_bytes()
+}
+
+/// Has the leader commit `count` transactions with `digest`, one per second. Returns a follower's mismatch count.
+fn commit_claims(ensemble: &mut TestEnsemble, count: usize, digest: i64) -> u64 {
+    for _ in 0..count {
+        let (leader, now_ms) = (ensemble.leader(), ensemble.now.monotonic_ms);
+        let replica = &mut ensemble.member(leader).replica;
+        replica.peer.propose(now_ms, &claim(replica.peer.next_zxid(), digest)).unwrap();
+        replica.process_backlog();
+        ensemble.advance(1_000);
+    }
+    assert!(ensemble.members.values().all(|member| member.shared.counters().outvoted() == 0));
+    ensemble.members[&ensemble.follower()].shared.counters().digest_mismatches()
+}
+
+#[test]
+fn wrong_digests_from_the_leader_discard_no_tree() {
+    let mut ensemble = TestEnsemble::new();
+    assert_eq!(commit_claims(&mut ensemble, 3, 7), 3);
+    let follower = ensemble.follower();
+    assert_eq!(ensemble.member(follower).shared.tree_status(), TreeStatus::Exact, "a quorum has confirmed the tree");
+    assert!(ensemble.connect(follower, CONN, 0).is_some());
+}
+
+#[test]
+fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted() {
+    let mut ensemble = TestEnsemble::with(|config| config.digest_enabled = config.server_id == 1);
+    assert_eq!(ensemble.follower(), 1);
+    assert_eq!(commit_claims(&mut ensemble, 15, 7), 0);
+    assert_eq!(commit_claims(&mut ensemble, 1, DataTree::new().digest().cast_signed()), 0);
+    assert_eq!(commit_claims(&mut ensemble, 17, 7), 2);
+    assert!(ensemble.connect(1, CONN, 0).is_some());
+}
+
+/// A crash during a snapshot sync can leave a log that ends before some changes in the snapshot.
+#[test]
+fn tree_that_does_not_match_its_log_is_not_served_read_only() {
+    for (digest, is_exact) in [(DataTree::new().digest().cast_signed(), true), (7, false)] {
+        let (zxid, now) = (Zxid::new(1, 1), Timestamp { monotonic_ms: 0, wall_ms: 0 });
+        let log = RecentLog::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
+        let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
+        let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingSink::default()));
+        let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
+        let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
+        let mut replica = Replica::new_member(config, ensemble, recovered, Arc::new(shared), now).unwrap();
+        replica.handle(Timestamp { monotonic_ms: 10_000, ..now }, ReplicaInput::Tick);
+        assert_eq!(replica.serves_read_only(), is_exact);
+        assert!(replica.poll_timeout() > 10_000);
+    }
+}

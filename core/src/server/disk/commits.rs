@@ -1,0 +1,70 @@
+//! Keeps the file `committedZxid` up to date, and tracks whether the files may hold committed writes beyond it.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::server::config::directories::disk;
+use crate::storage::{self, commit_marker};
+use crate::wire::Zxid;
+use crate::zab::RecoveredZabState;
+
+/// Minimum interval between two updates of the file.
+pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The disk thread's record of how much of the log is committed.
+pub(crate) struct CommitRecorder {
+    snapshot_dir: PathBuf,
+    recorded: Zxid,
+    next_write: Instant,
+    /// Whether the files hold only a leader's snapshot and the sync that followed it.
+    is_leaders_copy: bool,
+    /// False while the member may have lost data. Its files are then neither purged for space nor seen as superseded.
+    pub(super) has_history: bool,
+}
+
+impl CommitRecorder {
+    /// Reads the file, and marks the recovered log of `member` as committed up to the recorded zxid. `last` is the last
+    /// recovered zxid. Blocks on file I/O.
+    pub(super) fn recover(
+        snapshot_dir: &Path,
+        last: Zxid,
+        member: Option<&mut RecoveredZabState>,
+    ) -> Result<Self, storage::Error> {
+        let recorded = commit_marker::recover(disk().as_ref(), snapshot_dir, last)?;
+        let has_history = member.as_ref().is_none_or(|member| member.epochs.has_history());
+        if let Some(member) = member {
+            member.log.assume_committed(recorded);
+        }
+        let (snapshot_dir, next_write) = (snapshot_dir.to_owned(), Instant::now());
+        Ok(CommitRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
+    }
+
+    /// Returns whether the file may be updated again.
+    pub(super) fn is_due(&self) -> bool {
+        Instant::now() >= self.next_write
+    }
+
+    /// Records `committed`, which must be durable in the log, if it is newer than the record.
+    pub(super) fn record(&mut self, committed: Zxid) {
+        if committed <= self.recorded {
+            return;
+        }
+        self.next_write = Instant::now() + RECORD_INTERVAL;
+        match commit_marker::write(disk().as_ref(), &self.snapshot_dir, committed) {
+            Ok(()) => self.recorded = committed,
+            // The older record is still a valid lower bound.
+            Err(error) => tracing::debug!(%error, "cannot record the last committed zxid"),
+        }
+    }
+
+    /// Notes that a leader's snapshot has replaced the files, including the record.
+    pub(super) fn on_install(&mut self) {
+        (self.recorded, self.is_leaders_copy) = (Zxid::ZERO, true);
+    }
+
+    /// Returns whether a leader that has everything known to be committed supersedes the files. Without a record, for
+    /// example after ZooKeeper wrote the files, any amount of the log may be committed without the member knowing.
+    pub(super) fn knows_committed_end(&self) -> bool {
+        self.has_history && (self.recorded > Zxid::ZERO || self.is_leaders_copy)
+    }
+}

@@ -1,0 +1,229 @@
+//! Frees disk space when it runs low, by taking a snapshot and purging the files that the snapshot makes unnecessary.
+//!
+//! Logs can only be purged after a snapshot, and a snapshot needs space, so this starts while two snapshots still fit.
+//! If necessary it keeps fewer snapshots than `autopurge.snapRetainCount`, but at least one, which it verifies first.
+//! It never deletes anything if purging is off.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use super::snapshotter::{Snapshotter, log_outcome};
+use super::space::{DiskSpaceGauge, DiskSpaceMonitor, MEASUREMENT_TTL, file_sizes};
+use crate::replica::SharedReplicaState;
+use crate::server::ServerConfig;
+use crate::server::config::directories::disk;
+use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::server::telemetry::metrics::ServerMetrics;
+use crate::storage::{self, SnapshotFile, snapshot::SnapshotReader};
+use crate::wire::Zxid;
+use crate::zab::ZabInput;
+
+/// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
+const ZNODE_OVERHEAD_BYTES: u64 = 76;
+/// Space counts as low this many default reserves before writes would pause, so that writes can continue meanwhile.
+const MARGIN_IN_RESERVES: u64 = 4;
+/// How long an estimate of the snapshot size is used. Estimating takes the tree lock.
+const ESTIMATE_TTL: Duration = Duration::from_secs(1);
+/// How long to wait for the tree to catch up with the log, so that the snapshot covers every closed log.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The initial and maximum backoff after an attempt that did not free the space that it should have.
+const MIN_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
+
+/// Decides on the disk thread when to free space. The work runs on the snapshot thread.
+pub(crate) struct SpaceReclaimer {
+    job: Arc<ReclaimJob>,
+    next_check: Instant,
+    last_attempt: Instant,
+    /// The estimated snapshot size in bytes, and when the estimate expires.
+    estimate: (u64, Instant),
+    /// Whether the warning that purging is off was logged since space became low.
+    has_warned: bool,
+}
+
+struct ReclaimJob {
+    gauge: DiskSpaceGauge,
+    shared: Arc<SharedReplicaState>,
+    metrics: Arc<ServerMetrics>,
+    max_entry_bytes: usize,
+    /// The number of consecutive attempts that failed to free space.
+    failures: AtomicU32,
+}
+
+/// The state of the data directories while space is low.
+struct SpaceShortage {
+    /// Whether a snapshot and a purge would free enough space to be worth their cost.
+    is_worth_reclaiming: bool,
+    snapshot_fits: bool,
+}
+
+impl SpaceReclaimer {
+    pub(crate) fn new(
+        config: &ServerConfig,
+        space: &DiskSpaceMonitor,
+        shared: &Arc<SharedReplicaState>,
+        metrics: &Arc<ServerMetrics>,
+    ) -> Self {
+        let job = ReclaimJob {
+            gauge: space.gauge.clone(),
+            shared: Arc::clone(shared),
+            metrics: Arc::clone(metrics),
+            max_entry_bytes: config.max_entry_bytes(),
+            failures: AtomicU32::new(0),
+        };
+        let now = Instant::now();
+        SpaceReclaimer { job: Arc::new(job), next_check: now, last_attempt: now, estimate: (0, now), has_warned: false }
+    }
+
+    /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now. Warns if only purging being off prevents
+    /// that.
+    pub(super) fn is_due(&mut self, snapshotter: &Snapshotter) -> bool {
+        let now = Instant::now();
+        if now < self.next_check || snapshotter.is_busy() {
+            return false;
+        }
+        self.next_check = now + MEASUREMENT_TTL;
+        if now >= self.estimate.1 {
+            self.estimate = (self.job.snapshot_bytes(), now + ESTIMATE_TTL);
+        }
+        let Some(shortage) = self.job.shortage(self.estimate.0) else {
+            self.has_warned = false;
+            self.job.failures.store(0, Ordering::Relaxed);
+            return false;
+        };
+        if !shortage.is_worth_reclaiming {
+            return false;
+        }
+        if snapshotter.retained_snapshots().is_none() {
+            if !std::mem::replace(&mut self.has_warned, true) {
+                tracing::warn!(
+                    "disk space is low, but purging is off, so writes will pause when the disk is full. Add space, or \
+                     set autopurge.purgeInterval to let the server delete old snapshots and logs"
+                );
+            }
+            return false;
+        }
+        let failures = self.job.failures.load(Ordering::Relaxed).checked_sub(1);
+        let backoff = failures.map_or(Duration::ZERO, |more| MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(more)));
+        now >= self.last_attempt + backoff.min(MAX_BACKOFF)
+    }
+
+    /// Starts freeing space in the background. The caller must just have rolled the log.
+    pub(super) fn start(&mut self, snapshotter: &Arc<Snapshotter>, events: &LoopEventSender) {
+        self.last_attempt = Instant::now();
+        let (job, events, log_end) = (Arc::clone(&self.job), events.clone(), snapshotter.durable());
+        // Count the attempt as failed until it succeeds, because it may not even start.
+        job.failures.fetch_add(1, Ordering::Relaxed);
+        snapshotter.start_job(move |snapshotter| job.run(snapshotter, &events, log_end));
+    }
+}
+
+impl ReclaimJob {
+    /// Purges, and takes a snapshot and purges again if that is not enough. All logs up to `log_end` are closed.
+    fn run(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) {
+        let purge = || {
+            if let Err(error) = snapshotter.with_files(|| self.purge(snapshotter, events, log_end)) {
+                tracing::warn!(%error, "cannot purge old snapshots and logs");
+            }
+            self.shortage(self.snapshot_bytes()).filter(|shortage| shortage.is_worth_reclaiming)
+        };
+        let mut remaining = purge();
+        if remaining.as_ref().is_some_and(|shortage| shortage.snapshot_fits) {
+            let deadline = Instant::now() + APPLY_TIMEOUT;
+            while self.shared.tree().last_zxid() < log_end && Instant::now() < deadline {
+                std::thread::sleep(APPLY_POLL_INTERVAL);
+            }
+            self.gauge.urgent_snapshot_bytes.store(self.snapshot_bytes(), Ordering::Relaxed);
+            log_outcome(snapshotter.write());
+            self.gauge.urgent_snapshot_bytes.store(0, Ordering::Relaxed);
+            remaining = purge();
+        }
+        if remaining.is_some_and(|shortage| !shortage.snapshot_fits) {
+            tracing::warn!(
+                directory = %self.gauge.snapshot_dir.display(),
+                snapshot_kb = self.snapshot_bytes() / 1024,
+                "disk space is low, and the logs cannot be purged because a snapshot does not fit. Add space"
+            );
+            return;
+        }
+        // Logs written meanwhile may already call for another attempt, so judge this one by the logs that it covered.
+        let logs = storage::log_files(disk().as_ref(), &self.gauge.log_dir).unwrap_or_default();
+        let is_resolved = self.shortage(self.snapshot_bytes()).is_none_or(|shortage| !shortage.is_worth_reclaiming);
+        if is_resolved || logs.first().is_none_or(|(first, _)| *first > log_end) {
+            self.failures.store(0, Ordering::Relaxed);
+            self.metrics.low_space_purges.add(1);
+            let snapshots_kept = file_sizes(&self.gauge.snapshot_dir, "snapshot.").count();
+            tracing::warn!(snapshots_kept, "disk space was low; purged old snapshots and logs early");
+        }
+    }
+
+    /// Purges with fewer and fewer retained snapshots, until space is no longer low.
+    fn purge(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) -> Result<(), storage::Error> {
+        let (disk, DiskSpaceGauge { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
+        let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
+        storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
+        let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
+        let Some(newest) = snapshots.last() else { return Ok(()) };
+        // The newest snapshot may become the only one.
+        self.verify(newest)?;
+        // The send fails only if the server is stopping.
+        let _ = events.send(LoopEvent::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
+        for retain in (1..=configured.min(snapshots.len())).rev() {
+            if self.shortage(self.snapshot_bytes()).is_none() {
+                break;
+            }
+            storage::purge(disk.as_ref(), snapshot_dir, log_dir, retain)?;
+            storage::purge_closed_logs(disk.as_ref(), snapshot_dir, log_dir, log_end)?;
+        }
+        Ok(())
+    }
+
+    /// Reads `file` to its end, which verifies its checksums.
+    fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
+        let mut reader = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes)?;
+        while reader.next_item()?.is_some() {}
+        Ok(())
+    }
+
+    /// Estimates the size of an uncompressed snapshot, in bytes.
+    fn snapshot_bytes(&self) -> u64 {
+        let tree = self.shared.tree();
+        tree.approximate_data_size() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
+    }
+
+    /// Measures the data directories. Returns `None` if there is enough space, or if the check is disabled.
+    fn shortage(&self, snapshot_bytes: u64) -> Option<SpaceShortage> {
+        let DiskSpaceGauge { snapshot_dir, log_dir, .. } = &self.gauge;
+        let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
+        let is_log_low = logs.usable() < MARGIN_IN_RESERVES * logs.default_reserve;
+        let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + MARGIN_IN_RESERVES * snapshots.default_reserve;
+        if !is_log_low && !is_snapshot_low {
+            return None;
+        }
+        let superseded = |dir: &Path| -> u64 {
+            storage::superseded_directories(dir).iter().flat_map(|dir| file_sizes(dir, "")).sum()
+        };
+        let device = |dir: &Path| std::fs::metadata(dir).ok().map(|metadata| metadata.dev());
+        let mut reclaimable = 0;
+        if is_snapshot_low {
+            let sizes: Vec<u64> = file_sizes(snapshot_dir, "snapshot.").collect();
+            reclaimable += sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0) + superseded(snapshot_dir);
+        }
+        if is_log_low || device(log_dir) == device(snapshot_dir) {
+            reclaimable += file_sizes(log_dir, "log.").sum::<u64>();
+            reclaimable += if log_dir == snapshot_dir { 0 } else { superseded(log_dir) };
+        }
+        // A large tree on a small disk is always short of space. Let the logs grow to the size of a snapshot first, or
+        // to half of the space that a snapshot leaves, so that snapshots do not run continuously.
+        let affordable =
+            if is_log_low { 0 } else { snapshot_bytes.min(snapshots.usable().saturating_sub(snapshot_bytes)) };
+        Some(SpaceShortage {
+            is_worth_reclaiming: reclaimable > affordable.max(snapshots.default_reserve.min(logs.default_reserve) / 4),
+            snapshot_fits: snapshots.free > snapshot_bytes + snapshots.default_reserve / 4,
+        })
+    }
+}

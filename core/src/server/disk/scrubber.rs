@@ -1,0 +1,214 @@
+//! The scrub thread. It periodically reads the files that a restart would need, and repairs damage from the tree in
+//! memory: it rolls the log, writes a snapshot, verifies it, and moves the damaged files aside.
+//!
+//! Reading takes no lock, so it never delays the disk thread. A finding is discarded if files were purged, truncated or
+//! replaced meanwhile.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use rustix::io::Errno;
+use tokio::sync::watch;
+
+use super::snapshotter::Snapshotter;
+use crate::replica::{SharedReplicaState, TreeStatus};
+use crate::server::ServerConfig;
+use crate::server::config::directories::{disk, version_dir};
+use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
+use crate::server::telemetry::metrics::ServerMetrics;
+use crate::storage::{self, FileDamage, ScrubPacer, ScrubbedFiles};
+use crate::wire::Zxid;
+use crate::zab::ZabRole;
+
+/// The delay after a pass that had no result or could not repair the damage, unless `scrub.interval` is shorter.
+const RETRY_DELAY: Duration = Duration::from_mins(1);
+/// The interval at which a repair checks whether it can continue.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Minimum sleep of the rate limiter. Shorter sleeps accumulate until they reach it.
+const MIN_SLEEP: Duration = Duration::from_millis(10);
+
+/// The parts of the server that the scrub thread uses.
+pub(crate) struct ScrubberLinks {
+    pub(crate) shared: Arc<SharedReplicaState>,
+    pub(crate) snapshotter: Arc<Snapshotter>,
+    pub(crate) metrics: Arc<ServerMetrics>,
+    pub(crate) roles: watch::Receiver<ZabRole>,
+    pub(crate) events: LoopEventSender,
+    /// The thread exits when the sender is dropped.
+    pub(crate) stop: Receiver<()>,
+}
+
+/// The state of the scrub thread.
+pub(crate) struct Scrubber {
+    server: ScrubberLinks,
+    files: ScrubbedFiles,
+    interval: Duration,
+    bytes_per_second: f64,
+}
+
+/// The reason why damage has not been repaired yet.
+#[derive(Debug, thiserror::Error)]
+enum RepairError {
+    #[error("the server is not serving, or its tree may be wrong")]
+    Interrupted,
+    #[error("no snapshot was written; check the free disk space")]
+    NoSnapshot,
+    #[error(transparent)]
+    Storage(#[from] storage::Error),
+}
+
+impl Scrubber {
+    /// Creates the scrubber. Returns `None` if scrubbing is off.
+    pub(crate) fn new(config: &ServerConfig, server: ScrubberLinks) -> Option<Self> {
+        let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
+        let files = ScrubbedFiles { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
+        let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
+        Some(Scrubber { server, files, interval: config.scrub_interval?, bytes_per_second })
+    }
+
+    /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files.
+    pub(crate) fn run(&self) {
+        let mut delay = self.interval;
+        while self.sleep(delay) {
+            delay = if self.is_serving() && self.scrub() { self.interval } else { self.interval.min(RETRY_DELAY) };
+        }
+    }
+
+    /// Runs one pass. Returns whether the files are now known to be intact.
+    fn scrub(&self) -> bool {
+        let (snapshotter, metrics) = (&self.server.snapshotter, &self.server.metrics.scrub);
+        let version = snapshotter.files_version();
+        let pass = || self.files.scrub(&self.files.durable_zxids(snapshotter.durable()), &mut self.pacer());
+        // Read twice before reporting damage, so that a transient read error raises no alarm.
+        let found = pass().or_else(|_| pass());
+        if !self.sleep(Duration::ZERO) || (found.is_err() && snapshotter.files_version() != version) {
+            return false;
+        }
+        match found {
+            Ok(()) => {}
+            Err(damage) if is_resource_shortage(&damage.error) => {
+                tracing::warn!(error = %damage.error, "cannot scrub the logs and snapshots; retrying later");
+                return false;
+            }
+            Err(damage) => {
+                if !metrics.is_damaged.swap(true, Ordering::Relaxed) {
+                    metrics.damage_found.add(1);
+                    tracing::error!(error = %damage.error, "scrubbing found damage in a file that a restart would need");
+                }
+                match self.repair(&damage, version) {
+                    Ok(directories) => {
+                        metrics.repairs.add(1);
+                        tracing::warn!(?directories, "damage repaired with a new snapshot; old files were moved aside");
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot repair the damage yet; do not restart this server");
+                        return false;
+                    }
+                }
+            }
+        }
+        metrics.is_damaged.store(false, Ordering::Relaxed);
+        metrics.passes.add(1);
+        true
+    }
+
+    /// Replaces the damaged files with a snapshot. Returns the directories that now hold them.
+    fn repair(&self, damage: &FileDamage, version: u64) -> Result<Vec<PathBuf>, RepairError> {
+        let snapshotter = &self.server.snapshotter;
+        let rolled = self.checkpoint(false)?;
+        // The snapshot must contain every transaction of the closed log files.
+        self.wait_until(|| self.server.shared.tree().last_zxid() >= rolled && !snapshotter.is_busy())?;
+        let name = format!("damaged.{:x}", rolled.0);
+        let mut directories = Vec::new();
+        if let Some(file) = damage.snapshot.as_ref().filter(|file| file.zxid >= rolled) {
+            directories.push(self.files.copy_aside(file, &name)?);
+        }
+        self.checkpoint(true)?;
+        self.wait_until(|| !snapshotter.is_busy())?;
+        let fresh = self.files.scrub_snapshot(&mut self.pacer()).map_err(|damage| damage.error)?;
+        let fresh = fresh.filter(|fresh| *fresh >= rolled).ok_or(RepairError::NoSnapshot)?;
+        let retired = snapshotter.if_files_unchanged(version, || self.files.retire(damage, rolled, fresh, &name));
+        directories.extend(retired.ok_or(RepairError::Interrupted)??);
+        Ok(directories)
+    }
+
+    /// Has the disk thread roll the log, and start a snapshot if `snapshot` is set. Returns the last logged zxid.
+    fn checkpoint(&self, snapshot: bool) -> Result<Zxid, RepairError> {
+        self.wait_until(|| true)?;
+        let (done, rolled) = mpsc::channel();
+        // If the server is stopping, `done` is dropped.
+        let _ = self.server.events.send(LoopEvent::Checkpoint(Checkpoint { snapshot, done }));
+        rolled.recv().map_err(|_| RepairError::Interrupted)
+    }
+
+    /// Waits for `condition`, but only while the tree is fit to replace the files. A serving member's tree contains
+    /// only committed transactions, so no later truncation needs the files that are moved aside.
+    fn wait_until(&self, condition: impl Fn() -> bool) -> Result<(), RepairError> {
+        while self.is_serving() && self.server.shared.tree_status() == TreeStatus::Exact {
+            if condition() {
+                return Ok(());
+            }
+            if !self.sleep(POLL_INTERVAL) {
+                break;
+            }
+        }
+        Err(RepairError::Interrupted)
+    }
+
+    fn is_serving(&self) -> bool {
+        *self.server.roles.borrow() != ZabRole::Looking
+    }
+
+    /// Sleeps for `duration`. Returns false at once if the server is stopping.
+    fn sleep(&self, duration: Duration) -> bool {
+        self.server.stop.recv_timeout(duration) == Err(RecvTimeoutError::Timeout)
+    }
+
+    fn pacer(&self) -> RateLimiter<'_> {
+        RateLimiter { scrubber: self, unpaid_bytes: 0 }
+    }
+}
+
+/// Limits a pass to `scrub.rateInKb`.
+struct RateLimiter<'a> {
+    scrubber: &'a Scrubber,
+    /// The bytes read since the last sleep.
+    unpaid_bytes: u64,
+}
+
+impl ScrubPacer for RateLimiter<'_> {
+    fn before_file(&mut self, path: &Path) {
+        evict_from_page_cache(path);
+    }
+
+    fn after_read(&mut self, bytes: u64) -> bool {
+        self.scrubber.server.metrics.scrub.bytes.add(bytes);
+        self.unpaid_bytes += bytes;
+        let owed = Duration::from_secs_f64(self.unpaid_bytes as f64 / self.scrubber.bytes_per_second);
+        if owed < MIN_SLEEP {
+            return true;
+        }
+        self.unpaid_bytes = 0;
+        self.scrubber.sleep(owed)
+    }
+}
+
+/// Asks the kernel to drop its cached copy of a file, which would hide damage on the device. A failure is harmless.
+#[cfg(target_os = "linux")]
+fn evict_from_page_cache(path: &Path) {
+    if let Ok(file) = std::fs::File::open(path) {
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn evict_from_page_cache(_: &Path) {}
+
+/// Returns whether `error` is a lack of memory or file descriptors, which says nothing about the file.
+fn is_resource_shortage(error: &storage::Error) -> bool {
+    let storage::Error::Io { source, .. } = error else { return false };
+    matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}

@@ -1,0 +1,151 @@
+//! Keeps the files and transactions that a sync with the leader removes from a member's history.
+//!
+//! ```text
+//!  replaced.<zxid>/   truncated.<zxid>/    may hold the only copy of some writes; never deleted automatically
+//!  replaced.latest/   truncated.latest/    superseded; reused by the next sync, and emptied by purging
+//! ```
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::disk::write_atomically;
+use super::file_names::{list_file_names, log_files, log_name};
+use super::log_format::{MIN_ENTRY_BYTES, RECORD_HEADER_BYTES, header, zxid_of};
+use super::{Disk, Error, LogReader, move_aside};
+use crate::wire::Zxid;
+use crate::wire::jute::Encode;
+
+/// Name prefix of the directories with the files that a leader's snapshot replaced.
+pub(super) const REPLACED: &str = "replaced";
+/// Name prefix of the directories with the transactions that a truncation removed.
+pub(super) const TRUNCATED: &str = "truncated";
+const COPY_CHUNK_BYTES: u64 = 64 << 10;
+
+/// How long the data that a sync removes is kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    /// Until the operator deletes it, because it may be the only copy.
+    Permanent,
+    /// Until the next sync of the same kind or a purge, because the leader's history supersedes it.
+    Latest,
+}
+
+/// A subdirectory of both data directories that receives the data removed by one sync.
+pub(super) struct DiscardDirectory<'a> {
+    disk: &'a dyn Disk,
+    name: String,
+    retention: Retention,
+}
+
+impl<'a> DiscardDirectory<'a> {
+    /// Chooses a name that is unused in all of `dirs`. For [`Retention::Latest`], deletes the earlier contents instead.
+    pub(super) fn new(
+        disk: &'a dyn Disk,
+        dirs: [&Path; 2],
+        prefix: &str,
+        zxid: Zxid,
+        retention: Retention,
+    ) -> Result<Self, Error> {
+        if retention == Retention::Latest {
+            let name = latest(prefix);
+            dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name)))?;
+            return Ok(DiscardDirectory { disk, name, retention });
+        }
+        let (mut name, mut attempt) = (format!("{prefix}.{:x}", zxid.0), 1);
+        let is_used = |dir: &Path, name: &str| list_file_names(disk, &dir.join(name)).map(|files| !files.is_empty());
+        while is_used(dirs[0], &name)? || is_used(dirs[1], &name)? {
+            attempt += 1;
+            name = format!("{prefix}.{:x}.{attempt}", zxid.0);
+        }
+        Ok(DiscardDirectory { disk, name, retention })
+    }
+
+    /// Durably moves `files`, which are in `dir`, into this subdirectory of `dir`.
+    pub(super) fn add(&self, dir: &Path, files: &[PathBuf]) -> Result<(), Error> {
+        move_aside(self.disk, dir, &self.name, files).map(drop)
+    }
+
+    /// Moves the logs that start after `to` here, and copies the later transactions of the log that contains `to`. The
+    /// caller then truncates that log.
+    pub(super) fn add_log_tail(&self, disk: &Arc<dyn Disk>, dir: &Path, to: Zxid, limit: usize) -> Result<(), Error> {
+        let mut logs = log_files(self.disk, dir)?;
+        // Move one file at a time, newest first, so that a crash cannot leave a gap.
+        while let Some((_, path)) = logs.pop_if(|(first, _)| *first > to) {
+            self.add(dir, &[path])?;
+        }
+        let Some((_, path)) = logs.last() else { return Ok(()) };
+        let (end, _) = LogReader::open(disk, path, limit)?.find_end_offset(to)?;
+        self.copy_records(path, end, &dir.join(&self.name))
+    }
+
+    /// Logs a warning for each of `dirs` in which data was set aside.
+    pub(super) fn warn(&self, dirs: [&Path; 2]) -> Result<(), Error> {
+        for dir in &dirs[..if dirs[0] == dirs[1] { 1 } else { 2 }] {
+            let aside = dir.join(&self.name);
+            let (files, directory) = (list_file_names(self.disk, &aside)?.len(), aside.display());
+            match self.retention {
+                _ if files == 0 => {}
+                Retention::Permanent => tracing::warn!(
+                    %directory,
+                    files,
+                    "moved data aside to sync with the leader; it may be the only copy, and stays until you delete it"
+                ),
+                Retention::Latest => tracing::warn!(
+                    %directory,
+                    files,
+                    "moved data aside to sync with the leader; it is superseded, and is deleted automatically"
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the records from byte `offset` of the log at `path` into a new log in `aside`, without verifying them.
+    fn copy_records(&self, path: &Path, mut offset: u64, aside: &Path) -> Result<(), Error> {
+        let read = |offset, limit| {
+            let mut bytes = Vec::new();
+            let read = self.disk.read_from(path, offset).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+            read.map(|_| bytes).map_err(Error::io("read", path))
+        };
+        let head = read(offset, (RECORD_HEADER_BYTES + MIN_ENTRY_BYTES) as u64)?;
+        let first = head.get(RECORD_HEADER_BYTES..).and_then(zxid_of);
+        let Some(first) = first.filter(|first| *first > Zxid::ZERO) else { return Ok(()) };
+        self.disk.create_dir_all(aside).map_err(Error::io("create", aside))?;
+        let (copy, len) = (aside.join(log_name(first)), self.disk.len(path).map_err(Error::io("read", path))?);
+        write_atomically(self.disk, &copy, |file| {
+            file.write_all(&header().to_bytes()).map_err(Error::io("write", &copy))?;
+            // Stop at the preallocated hole.
+            while self.disk.next_data_offset(path, offset).map_err(Error::io("read", path))? < len {
+                file.write_all(&read(offset, COPY_CHUNK_BYTES)?).map_err(Error::io("write", &copy))?;
+                offset += COPY_CHUNK_BYTES;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Returns the subdirectories of `dir` whose files were kept with [`Retention::Latest`].
+pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
+    [REPLACED, TRUNCATED].map(|prefix| dir.join(latest(prefix)))
+}
+
+/// Deletes the files that were kept with [`Retention::Latest`].
+///
+/// # Errors
+/// Returns [`Error::Io`]. Some files may already have been deleted.
+pub fn purge_superseded(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
+    [snap_dir, log_dir].into_iter().flat_map(superseded_directories).try_for_each(|dir| clear(disk, &dir))
+}
+
+fn latest(prefix: &str) -> String {
+    format!("{prefix}.latest")
+}
+
+fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    let files = list_file_names(disk, dir)?;
+    for path in files.iter().map(|name| dir.join(name)) {
+        disk.remove(&path).map_err(Error::io("remove", &path))?;
+    }
+    if files.is_empty() { Ok(()) } else { disk.sync_dir(dir).map_err(Error::io("sync", dir)) }
+}

@@ -1,0 +1,271 @@
+//! Verifies the files that a restart would read while the server is running, and retires damaged ones once a new
+//! snapshot has made them unnecessary.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::disk::exists;
+use super::file_names::{log_files, snapshot_files};
+use super::snapshot::SnapshotReader;
+use super::watermarks::Watermarks;
+use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
+use crate::wire::Zxid;
+
+const COPY_BUFFER_BYTES: usize = 256 << 10;
+
+/// The files of a running server.
+#[derive(Debug, Clone)]
+pub struct ScrubbedFiles {
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The directory of the snapshots.
+    pub snap_dir: PathBuf,
+    /// The directory of the transaction logs.
+    pub log_dir: PathBuf,
+    /// Maximum size in bytes of a string, buffer or log entry.
+    pub max_entry_bytes: usize,
+}
+
+/// Receives the progress of a scrub, and sets its pace.
+pub trait ScrubPacer {
+    /// Called before the file at `path` is read.
+    fn before_file(&mut self, path: &Path);
+    /// Called after `bytes` more bytes were verified. May block. Returning false ends the scrub without a finding.
+    fn after_read(&mut self, bytes: u64) -> bool;
+}
+
+/// A reason why a restart could not recover the state from the newest snapshot.
+#[derive(Debug)]
+pub struct FileDamage {
+    /// The newest snapshot, if it is the damaged file. `None` if the log is damaged or a file is missing.
+    pub snapshot: Option<SnapshotFile>,
+    /// The error that reading produced.
+    pub error: Error,
+}
+
+impl ScrubbedFiles {
+    /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubbedFiles::scrub`].
+    pub fn durable_zxids(&self, last: Zxid) -> Vec<Zxid> {
+        let marks = Watermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
+        marks.ends.into_iter().filter(|end| *end < last).chain([last]).collect()
+    }
+
+    /// Verifies the newest snapshot, and that the log continues it without a gap.
+    ///
+    /// `durable` lists, in ascending order, zxids that were durable before the call. A gap at the end of an epoch is
+    /// found only if it contains one of them. Nothing after them is read, so the log may grow meanwhile. If files are
+    /// purged, truncated or replaced meanwhile, the result is meaningless.
+    ///
+    /// # Errors
+    /// Returns the first damage found.
+    pub fn scrub(&self, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Box<FileDamage>> {
+        let Some(base) = self.scrub_snapshot(pacer)? else { return Ok(()) };
+        self.scrub_log(base, durable, pacer).map_err(|error| Box::new(FileDamage { snapshot: None, error }))
+    }
+
+    /// Verifies the checksums of the newest snapshot. Returns its zxid, or `None` if `pacer` ended the scrub.
+    ///
+    /// # Errors
+    /// Returns the damage if the snapshot is missing or cannot be read.
+    pub fn scrub_snapshot(&self, pacer: &mut impl ScrubPacer) -> Result<Option<Zxid>, Box<FileDamage>> {
+        let none = || Error::NoSnapshot { log_dir: self.log_dir.clone(), snap_dir: self.snap_dir.clone() };
+        let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|mut all| all.pop().ok_or_else(none));
+        let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, error }))?;
+        pacer.before_file(&file.path);
+        let mut read = || -> Result<Option<Zxid>, Error> {
+            let (mut reader, mut offset) = (SnapshotReader::open(self.disk.as_ref(), &file, self.max_entry_bytes)?, 0);
+            while reader.next_item()?.is_some() {
+                if !pacer.after_read(reader.offset() - offset) {
+                    return Ok(None);
+                }
+                offset = reader.offset();
+            }
+            Ok(Some(file.zxid))
+        };
+        read().map_err(|error| Box::new(FileDamage { snapshot: Some(file.clone()), error }))
+    }
+
+    fn scrub_log(&self, base: Zxid, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Error> {
+        let through = durable.last().copied().unwrap_or(base);
+        let files = log_files(self.disk.as_ref(), &self.log_dir)?;
+        // Recovery reads the first of these files from its start, although the snapshot may cover most of it.
+        let needed = &files[files.iter().rposition(|(first, _)| *first <= base.next()).unwrap_or(0)..];
+        let from = needed.first().map_or(base, |(first, _)| *first);
+        for (_, path) in needed {
+            pacer.before_file(path);
+        }
+        let mut log = LogIterator::from_zxid(&self.disk, &self.log_dir, from, self.max_entry_bytes)?;
+        let missing = |base, zxid| Error::NotLogged { zxid, base, dir: self.log_dir.clone() };
+        let (mut reached, mut is_done) = (base, from > through);
+        while !is_done && let Some(entry) = log.next_entry()? {
+            if entry.zxid > base {
+                let starts_epoch = entry.zxid.epoch() > reached.epoch() && entry.zxid.counter() == 1;
+                let skips_durable = || durable.iter().any(|zxid| reached < *zxid && *zxid < entry.zxid);
+                if entry.zxid != reached.next() && (!starts_epoch || skips_durable()) {
+                    return Err(missing(reached, entry.zxid));
+                }
+                reached = entry.zxid;
+            }
+            if !pacer.after_read(entry.bytes.len() as u64) {
+                return Ok(());
+            }
+            is_done = entry.zxid >= through;
+        }
+        if reached < through { Err(missing(reached, through)) } else { Ok(()) }
+    }
+
+    /// Copies the readable part of a damaged snapshot into the subdirectory `name`, before a new snapshot with the same
+    /// zxid overwrites it. Moving it instead could leave a crashed server without any snapshot.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if the copy cannot be written.
+    pub fn copy_aside(&self, file: &SnapshotFile, name: &str) -> Result<PathBuf, Error> {
+        let dir = self.snap_dir.join(name);
+        self.disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+        let path = dir.join(file.path.file_name().unwrap_or_default());
+        let mut copy = self.disk.create(&path).map_err(Error::io("create", &path))?;
+        let mut buffer = vec![0; COPY_BUFFER_BYTES];
+        if let Ok(mut original) = self.disk.read_from(&file.path, 0) {
+            while let Ok(count @ 1..) = original.read(&mut buffer) {
+                copy.write_all(&buffer[..count]).map_err(Error::io("write", &path))?;
+            }
+        }
+        copy.sync_data().map_err(Error::io("sync", &path))?;
+        Ok(dir)
+    }
+
+    /// Moves the files that `damage` has made useless into subdirectories called `name`, and returns these.
+    ///
+    /// The log must have been rolled at `rolled`, and the newest snapshot, at `fresh`, must be verified and not older.
+    /// If the log is damaged, all earlier logs and snapshots are moved: recovery from one of these snapshots, or a DIFF
+    /// sync from these logs, would have to cross the damage.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`]. The remaining files still yield the full state.
+    pub fn retire(&self, damage: &FileDamage, rolled: Zxid, fresh: Zxid, name: &str) -> Result<Vec<PathBuf>, Error> {
+        let disk = self.disk.as_ref();
+        let (mut snapshots, mut logs) = (Vec::new(), Vec::new());
+        match &damage.snapshot {
+            Some(file) if file.zxid < fresh && exists(disk, &file.path)? => snapshots.push(file.path.clone()),
+            Some(_) => {}
+            None => {
+                let old = snapshot_files(disk, &self.snap_dir)?.into_iter().filter(|file| file.zxid < rolled);
+                snapshots.extend(old.map(|file| file.path));
+                let old = log_files(disk, &self.log_dir)?.into_iter().filter(|(first, _)| *first <= rolled);
+                logs.extend(old.map(|(_, path)| path));
+            }
+        }
+        // Snapshots first and oldest logs first, so that a crash leaves no new gap.
+        let moved =
+            [move_aside(disk, &self.snap_dir, name, &snapshots)?, move_aside(disk, &self.log_dir, name, &logs)?];
+        let mut directories: Vec<PathBuf> = moved.into_iter().flatten().collect();
+        directories.dedup();
+        Ok(directories)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::state::tree::{DataTree, SnapshotCursor};
+    use crate::storage::snapshot::{self, SnapshotOptions};
+    use crate::storage::{MemDisk, RecoverOptions, TxnLog, TxnLogOptions, recover};
+    use crate::wire::jute::Encode;
+    use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+
+    const DURABLE: [Zxid; 2] = [Zxid::new(1, 6), Zxid::new(2, 3)];
+    const NEEDED: [&str; 4] = ["snapshot.100000002", "log.100000001", "log.100000004", "log.200000001"];
+
+    /// Counts the verified bytes, and ends the scrub at a limit.
+    struct Budget(u64);
+
+    impl ScrubPacer for Budget {
+        fn before_file(&mut self, _: &Path) {}
+
+        fn after_read(&mut self, bytes: u64) -> bool {
+            self.0 = self.0.saturating_sub(bytes);
+            self.0 > 0
+        }
+    }
+
+    fn record(zxid: Zxid) -> TxnRecord {
+        let txn = Txn::SetData { path: "/".to_owned(), data: Some("data".into()), version: 1 };
+        TxnRecord { header: TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() }, txn, digest: None }
+    }
+
+    fn write_snapshot(disk: &MemDisk, zxid: Zxid) {
+        let (mut tree, record) = (DataTree::new(), record(zxid));
+        tree.apply(&record.header, &record.txn, &mut Vec::new());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        snapshot::write(disk, Path::new("/d"), cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    }
+
+    /// Returns a directory with the files in `NEEDED`.
+    fn fixture() -> (MemDisk, ScrubbedFiles) {
+        let (disk, dir) = (MemDisk::new(), PathBuf::from("/d"));
+        disk.create_dir_all(&dir).unwrap();
+        let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
+        let mut log = TxnLog::open(Arc::new(disk.clone()), &dir, options);
+        for (epoch, counters) in [(1, 1..=3), (1, 4..=6), (2, 1..=3)] {
+            for zxid in counters.map(|counter| Zxid::new(epoch, counter)) {
+                log.append(zxid, &record(zxid).to_bytes()).unwrap();
+            }
+            log.roll().unwrap();
+        }
+        write_snapshot(&disk, Zxid::new(1, 2));
+        let files =
+            ScrubbedFiles { disk: Arc::new(disk.clone()), snap_dir: dir.clone(), log_dir: dir, max_entry_bytes: 4096 };
+        (disk, files)
+    }
+
+    fn scrub(files: &ScrubbedFiles) -> Option<Box<FileDamage>> {
+        files.scrub(&DURABLE, &mut Budget(u64::MAX)).err()
+    }
+
+    #[test]
+    fn every_flipped_bit_lost_tail_and_lost_file_is_found() {
+        for name in NEEDED {
+            let ((disk, files), path) = (fixture(), Path::new("/d").join(name));
+            let intact = disk.contents(&path).unwrap();
+            assert!(scrub(&files).is_none());
+            // No reader uses the version and the database id in a log's header.
+            for at in (0..intact.len()).filter(|at| name.starts_with("snapshot") || !(4..16).contains(at)) {
+                let mut bytes = intact.clone();
+                bytes[at] ^= 0x10;
+                disk.insert_file(&path, &bytes);
+                assert!(scrub(&files).is_some(), "{name}, byte {at}");
+            }
+            disk.insert_file(&path, &intact[..intact.len() - 1]);
+            assert!(scrub(&files).is_some(), "{name} is too short");
+            disk.remove(&path).unwrap();
+            assert!(scrub(&files).is_some(), "{name} is missing");
+        }
+    }
+
+    #[test]
+    fn nothing_is_read_after_the_last_durable_zxid_or_after_the_pacer_stops() {
+        let ((disk, files), path) = (fixture(), Path::new("/d/log.200000001"));
+        let bytes = disk.contents(path).unwrap();
+        disk.insert_file(path, &bytes[..bytes.len() - 5]);
+        assert!(files.scrub(&[DURABLE[0], Zxid::new(2, 2)], &mut Budget(u64::MAX)).is_ok());
+        assert!(files.scrub(&DURABLE, &mut Budget(1)).is_ok());
+        assert!(scrub(&files).is_some());
+    }
+
+    #[test]
+    fn retiring_a_damaged_log_leaves_the_full_state_and_no_gap() {
+        let (disk, files) = fixture();
+        disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
+        let damage = scrub(&files).unwrap();
+        write_snapshot(&disk, DURABLE[1]);
+        assert_eq!(files.retire(&damage, DURABLE[1], DURABLE[1], "damaged").unwrap(), [Path::new("/d/damaged")]);
+        assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
+        assert!(scrub(&files).is_none());
+        let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &RecoverOptions::default()).unwrap();
+        assert_eq!(recovered.last_zxid, DURABLE[1]);
+    }
+}

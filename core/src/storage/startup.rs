@@ -1,0 +1,301 @@
+//! Opens a server's data directories, and decides whether they still hold everything that the server acknowledged.
+//!
+//! Damaged files are left as they are until a leader's snapshot has arrived, or the operator has accepted the loss.
+//! Until the member's first write, putting a missing file back is therefore enough to undo the decision.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::backup::{Backup, RestoreOptions};
+use super::epochs::{read_epochs, set_history_lost};
+use super::file_names::{install_name, log_files, snapshot_files};
+use super::watermarks::{WatermarkWriter, Watermarks};
+use super::{
+    Disk, DurableStore, EpochFile, Error, RecoveredData, RecoveryReport, StoreOptions, damage, disk, install, recovery,
+};
+use crate::state::tree::DataTree;
+use crate::wire::Zxid;
+
+/// The number of epochs that a member skips when the operator accepts a loss. The member may have forgotten epochs that
+/// only an absent member still knows, and using one of them again would give two transactions the same zxid.
+const EPOCHS_SKIPPED: u32 = 10_000;
+
+/// The subdirectory in which the snapshot of the readable data is written.
+const SALVAGE_DIR: &str = "salvage";
+
+/// Options for [`start`].
+#[derive(Debug, Clone, Default)]
+pub struct StartOptions {
+    /// Whether the server is an ensemble member, as opposed to a standalone server.
+    pub is_member: bool,
+    /// Whether an empty directory may belong to a new member (`db.autocreate`).
+    pub autocreate: bool,
+    /// Whether the operator has declared the server new, with the `initialize` marker file.
+    pub is_declared_new: bool,
+    /// Options for reading and writing the files.
+    pub store: StoreOptions,
+}
+
+/// What a server's files show about the transactions that it has acknowledged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LocalHistory {
+    /// Nothing is missing. The epochs of a standalone server are 0.
+    Intact {
+        /// The content of `acceptedEpoch`.
+        accepted: u32,
+        /// The content of `currentEpoch`.
+        current: u32,
+    },
+    /// The member has no data and has never accepted an epoch. Only its peers can show whether it is new or was wiped.
+    Unconfirmed,
+    /// The member may have lost transactions or epochs. It must get a snapshot from a leader.
+    Lost {
+        /// The highest epoch that the member is known to have accepted.
+        accepted: u32,
+        /// The last epoch whose history the member is known to have had.
+        current: u32,
+        /// A description of the damage, for the operator.
+        reason: String,
+    },
+}
+
+/// The result of [`start`].
+#[derive(Debug)]
+pub struct StartedStorage {
+    /// The recovered state. It is empty if the history is lost, so that no client can read a damaged tree.
+    pub data: RecoveredData,
+    /// Whether the member may serve, lead and vote.
+    pub history: LocalHistory,
+    /// The store for all further writes.
+    pub store: DurableStore,
+}
+
+/// Recovers the state from `snap_dir` and `log_dir`, which must exist and be locked, and makes it durable. Acts on an
+/// earlier call of [`accept_loss`](super::accept_loss).
+///
+/// Unless the history is lost, the caller must write a snapshot if recovery found none.
+///
+/// # Errors
+/// For a standalone server, returns the damage (see [`Error::is_damage`]). Also returns [`Error::Misplaced`] or
+/// [`Error::Io`].
+pub fn start(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &StartOptions,
+) -> Result<StartedStorage, Error> {
+    recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
+    let startup = Startup { disk, snap_dir, log_dir, options };
+    let mut checked = startup.check();
+    if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {
+        startup.salvage()?;
+        checked = startup.check();
+    }
+    match checked {
+        Ok((data, history)) => startup.open_intact(data, history),
+        Err(Error::HistoryLost { reason }) => startup.open_lost(reason),
+        Err(error) if error.is_damage() => {
+            let recorded = startup.record(&error);
+            if options.is_member { recorded.and_then(|()| startup.open_lost(error.to_string())) } else { Err(error) }
+        }
+        Err(error) => Err(error),
+    }
+}
+
+struct Startup<'a> {
+    disk: &'a Arc<dyn Disk>,
+    snap_dir: &'a Path,
+    log_dir: &'a Path,
+    options: &'a StartOptions,
+}
+
+impl Startup<'_> {
+    /// Loads the state, and fails if anything is missing.
+    fn check(&self) -> Result<(RecoveredData, LocalHistory), Error> {
+        let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);
+        if !self.options.is_member {
+            return Ok((self.load()?, LocalHistory::Intact { accepted: 0, current: 0 }));
+        }
+        let is_new = self.apply_empty_directory_rules()?;
+        if EpochFile::current(snap_dir).is_marked_no_history(disk)? {
+            return Err(Error::HistoryLost { reason: damage::reason(disk, snap_dir)? });
+        }
+        let data = self.load()?;
+        self.check_epoch_files()?;
+        let epochs = read_epochs(disk, snap_dir, data.last_zxid)?;
+        let (accepted, current) = (epochs.accepted, epochs.current.unwrap_or(0));
+        if data.report.is_fresh() && current > 0 && !is_new {
+            return Err(self.mismatch(format!("currentEpoch is {current}, but there is no snapshot and no log")));
+        }
+        let is_unconfirmed = accepted == 0 && data.last_zxid == Zxid::ZERO && !is_new;
+        Ok((data, if is_unconfirmed { LocalHistory::Unconfirmed } else { LocalHistory::Intact { accepted, current } }))
+    }
+
+    fn load(&self) -> Result<RecoveredData, Error> {
+        let data = recovery::load(self.disk, self.snap_dir, self.log_dir, &self.options.store.recover)?;
+        let expected = damage::required_zxid(self.disk.as_ref(), self.snap_dir)?;
+        if data.last_zxid < expected {
+            return Err(Error::LostTail { dir: self.log_dir.to_owned(), last: data.last_zxid, expected });
+        }
+        Ok(data)
+    }
+
+    /// Records the damage, with the zxid that the files are known to have reached.
+    fn record(&self, error: &Error) -> Result<(), Error> {
+        let (disk, snap_dir, log_dir) = (self.disk.as_ref(), self.snap_dir, self.log_dir);
+        let logs = log_files(disk, log_dir)?;
+        let shown_by_error = match error {
+            // The watermarks may be older than the corrupt record, which follows the last readable one.
+            Error::Corrupt { path, .. } if logs.iter().any(|(_, log)| log == path) => {
+                let readable = recovery::readable_prefix(self.disk, snap_dir, log_dir, &self.options.store.recover)?;
+                Zxid(readable.tree.last_zxid().0.saturating_add(1))
+            }
+            Error::LostTail { expected, .. } => *expected,
+            Error::LogGap { before, .. } => *before,
+            Error::NoSnapshot { .. } | Error::NoReadableSnapshot { .. } => {
+                Zxid(damage::has_transactions(disk, snap_dir, log_dir)?.into())
+            }
+            _ => Zxid::ZERO,
+        };
+        damage::record(disk, snap_dir, shown_by_error.max(self.watermarks()?.last()), &error.to_string())
+    }
+
+    /// Applies `db.autocreate` and the `initialize` marker to a member without transactions. Returns whether the marker
+    /// took effect; it cannot override evidence of lost transactions.
+    fn apply_empty_directory_rules(&self) -> Result<bool, Error> {
+        let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);
+        if damage::has_transactions(disk, snap_dir, self.log_dir)? || !self.watermarks()?.ends.is_empty() {
+            return Ok(false);
+        }
+        if self.options.is_declared_new {
+            damage::forget_history(disk, snap_dir)?;
+            set_history_lost(disk, snap_dir, false)?;
+        } else if !self.options.autocreate && snapshot_files(disk, snap_dir)?.is_empty() {
+            set_history_lost(disk, snap_dir, true)?;
+            let reason = "its data directory is empty, and db.autocreate=false; if the whole ensemble is new, create \
+                          the file initialize in each member's dataDir and restart";
+            damage::record(disk, snap_dir, Zxid::ZERO, reason)?;
+        }
+        Ok(self.options.is_declared_new)
+    }
+
+    /// Checks that neither epoch file has disappeared or decreased.
+    fn check_epoch_files(&self) -> Result<(), Error> {
+        let Some((accepted, current)) = self.watermarks()?.epochs else { return Ok(()) };
+        for (name, file, expected) in [
+            ("acceptedEpoch", EpochFile::accepted(self.snap_dir), accepted),
+            ("currentEpoch", EpochFile::current(self.snap_dir), current),
+        ] {
+            match file.read(self.disk.as_ref())? {
+                Some(found) if found >= expected => {}
+                Some(found) => return Err(self.mismatch(format!("{name} is {found}, but it was {expected}"))),
+                None => return Err(self.mismatch(format!("{name} is missing, but it was {expected}"))),
+            }
+        }
+        Ok(())
+    }
+
+    fn open_intact(&self, data: RecoveredData, history: LocalHistory) -> Result<StartedStorage, Error> {
+        let disk = self.disk.as_ref();
+        damage::clear(disk, self.snap_dir)?;
+        let mut marks = self.watermarks()?;
+        match history {
+            LocalHistory::Intact { accepted, current } if self.options.is_member => {
+                marks.epochs = Some((accepted, current));
+            }
+            LocalHistory::Unconfirmed => marks.epochs = Some((0, 0)),
+            _ => {}
+        }
+        // The member is about to report these transactions to its peers, whether or not it has acknowledged them.
+        data.report.epoch_ends.iter().for_each(|end| marks.raise(*end));
+        marks.raise(data.last_zxid);
+        let oldest_log = log_files(disk, self.log_dir)?.first().map(|(zxid, _)| *zxid);
+        let oldest_snapshot = snapshot_files(disk, self.snap_dir)?.first().map(|file| file.zxid);
+        let oldest = oldest_log.into_iter().chain(oldest_snapshot).min().unwrap_or(Zxid::ZERO);
+        marks.ends.retain(|end| *end >= oldest);
+        let mut writer = WatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        match writer.replace() {
+            // A server must be able to start on a full disk, so that it can purge. Its first write tries again.
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
+            replaced => replaced?,
+        }
+        Ok(StartedStorage { data, history, store: self.store().with_watermarks(writer, None) })
+    }
+
+    fn open_lost(&self, reason: String) -> Result<StartedStorage, Error> {
+        let marks = self.watermarks()?;
+        let (accepted, current) = self.known_epochs(&marks)?;
+        let writer = WatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let data = RecoveredData {
+            tree: DataTree::with_seed(self.options.store.recover.seed),
+            sessions: BTreeMap::new(),
+            last_zxid: Zxid::ZERO,
+            report: RecoveryReport::default(),
+        };
+        let store = self.store().with_watermarks(writer, Some(accepted));
+        Ok(StartedStorage { data, history: LocalHistory::Lost { accepted, current, reason }, store })
+    }
+
+    /// Returns the best available values for the accepted and the current epoch of a damaged member.
+    fn known_epochs(&self, marks: &Watermarks) -> Result<(u32, u32), Error> {
+        let read = |file: EpochFile| match file.read(self.disk.as_ref()) {
+            Err(error) if error.is_corruption() => Ok(0),
+            read => read.map(Option::unwrap_or_default),
+        };
+        let stored = (read(EpochFile::accepted(self.snap_dir))?, read(EpochFile::current(self.snap_dir))?);
+        let (accepted, current) = marks.epochs.unwrap_or(stored);
+        Ok((accepted.max(stored.0).max(current), current))
+    }
+
+    /// Replaces the files with a snapshot of the longest history that has no gap. A crash during the call leaves the
+    /// request in place, so the next start repeats the call.
+    fn salvage(&self) -> Result<(), Error> {
+        let (disk, snap_dir, marks) = (self.disk.as_ref(), self.snap_dir, self.watermarks()?);
+        let (accepted, _) = self.known_epochs(&marks)?;
+        let mut state = recovery::readable_prefix(self.disk, snap_dir, self.log_dir, &self.options.store.recover)?;
+        let last = state.tree.last_zxid();
+        if self.options.is_member {
+            set_history_lost(disk, snap_dir, true)?;
+        } else {
+            // Clients have seen the lost zxids, and no election starts a new epoch. This fails only if none is left.
+            let epochs_ahead = marks.last().epoch().saturating_sub(last.epoch()) + 1;
+            let _ = state.start_new_history(RestoreOptions { without_ephemerals: false, epochs_ahead });
+        }
+        let reason = "the operator has accepted a loss, and the files are being replaced";
+        damage::record(disk, snap_dir, Zxid::ZERO, reason)?;
+        self.install(&state)?;
+        if self.options.is_member {
+            let accepted = accepted.max(last.epoch()).saturating_add(EPOCHS_SKIPPED);
+            EpochFile::accepted(snap_dir).write(disk, accepted)?;
+            // Not the old `currentEpoch`: it would let this member win an election against a more complete log.
+            EpochFile::current(snap_dir).write(disk, last.epoch())?;
+        }
+        tracing::warn!(%last, acknowledged = %marks.last(), "loss accepted; continuing with the readable transactions");
+        damage::forget_history(disk, snap_dir)
+    }
+
+    fn install(&self, state: &Backup) -> Result<(), Error> {
+        let (disk, dir) = (self.disk.as_ref(), self.snap_dir.join(SALVAGE_DIR));
+        disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+        let written = state.write(disk, &dir, false)?;
+        let committed = self.snap_dir.join(install_name(written.zxid));
+        disk.rename(&written.path, &committed).map_err(Error::io("rename", &written.path))?;
+        install::finish(disk, self.snap_dir, self.log_dir)?;
+        disk::sync_dir(disk, &dir)
+    }
+
+    fn watermarks(&self) -> Result<Watermarks, Error> {
+        Watermarks::read(self.disk.as_ref(), self.snap_dir)
+    }
+
+    fn store(&self) -> DurableStore {
+        let (snap_dir, log_dir) = (self.snap_dir.to_owned(), self.log_dir.to_owned());
+        DurableStore::open(Arc::clone(self.disk), snap_dir, log_dir, self.options.store.clone())
+    }
+
+    fn mismatch(&self, reason: String) -> Error {
+        Error::EpochMismatch { dir: self.snap_dir.to_owned(), reason }
+    }
+}

@@ -1,0 +1,125 @@
+//! Menagerie's extension of the quorum protocol, with which members compare the digests of their trees.
+//!
+//! A learner offers the extension with a flag in the protocol version of FOLLOWERINFO or OBSERVERINFO, and the leader
+//! accepts it with the same flag in LEADERINFO. ZooKeeper only checks that the version is at least
+//! [`super::PROTOCOL_VERSION`], and never receives a [`DigestMessage`].
+
+use bytes::BytesMut;
+
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
+
+/// Flags that are added to the protocol version.
+pub mod version_flags {
+    /// The sender exchanges DIGEST packets.
+    pub const COMPARES_DIGESTS: i32 = 1 << 30;
+    /// The learner's tree differed from this leader's, and no quorum has decided between them.
+    pub const DISPUTES_LEADER: i32 = 1 << 29;
+    /// The follower sends its history on request, in case the elected member has an older one.
+    pub const OFFERS_HISTORY: i32 = 1 << 15;
+}
+
+/// The payload of a DIGEST packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DigestMessage {
+    /// Leader to learner: asks for the tree's digest at the packet's zxid. Directly follows the commit of that zxid.
+    Request,
+    /// Learner to leader: the answer to a request.
+    Report(
+        /// The learner's digest.
+        DigestVote,
+    ),
+    /// Leader to learner: the result of comparing the learner's report with the others.
+    Verdict(
+        /// The result for this learner.
+        DigestVerdict,
+    ),
+    /// Learner to leader: the tree did not match the digest in a transaction, so a comparison should start now.
+    Mismatch,
+}
+
+/// One member's contribution to a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DigestVote {
+    /// The tree's digest, or `None` if the tree was not at the requested zxid.
+    pub digest: Option<u64>,
+    /// Whether the tree comes from a leader's snapshot and no quorum has confirmed it since.
+    pub is_copy: bool,
+}
+
+/// The result of a comparison for one member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DigestVerdict {
+    /// A quorum has the same tree as this member.
+    Confirmed = 0,
+    /// A quorum agrees on a different tree. This member must resynchronize.
+    Outvoted = 1,
+    /// No tree has a quorum, and the trees of the leader and a learner differ.
+    Disputed = 2,
+    /// This member has the leader's tree, but too few members reported to form a quorum.
+    Unopposed = 3,
+    /// This member or the leader reported no digest.
+    NotCompared = 4,
+}
+
+const REQUEST: i32 = 0;
+const REPORT: i32 = 1;
+const VERDICT: i32 = 2;
+const MISMATCH: i32 = 3;
+
+impl Encode for DigestMessage {
+    fn encode(&self, out: &mut BytesMut) {
+        match *self {
+            DigestMessage::Request => out.put_int(REQUEST),
+            DigestMessage::Report(DigestVote { digest, is_copy }) => {
+                out.put_int(REPORT);
+                out.put_bool(digest.is_some());
+                out.put_long(digest.unwrap_or(0).cast_signed());
+                out.put_bool(is_copy);
+            }
+            DigestMessage::Verdict(verdict) => {
+                out.put_int(VERDICT);
+                out.put_int(verdict as i32);
+            }
+            DigestMessage::Mismatch => out.put_int(MISMATCH),
+        }
+    }
+}
+
+impl Decode for DigestMessage {
+    fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
+        use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
+        let unknown = |field, value| DecodeError::BadValue { field, value: i64::from(value) };
+        match reader.int()? {
+            REQUEST => Ok(DigestMessage::Request),
+            REPORT => {
+                let digest = reader.bool()?.then_some(reader.long()?.cast_unsigned());
+                Ok(DigestMessage::Report(DigestVote { digest, is_copy: reader.bool()? }))
+            }
+            VERDICT => {
+                let code = reader.int()?;
+                let mut verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].into_iter();
+                let verdict = verdicts.find(|verdict| *verdict as i32 == code);
+                verdict.map(DigestMessage::Verdict).ok_or(unknown("digest verdict", code))
+            }
+            MISMATCH => Ok(DigestMessage::Mismatch),
+            other => Err(unknown("digest message type", other)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_survive_encoding() {
+        use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
+        let votes = [(None, false), (Some(0), true), (Some(u64::MAX), false)];
+        let reports = votes.map(|(digest, is_copy)| DigestMessage::Report(DigestVote { digest, is_copy }));
+        let verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].map(DigestMessage::Verdict);
+        for message in [DigestMessage::Request, DigestMessage::Mismatch].into_iter().chain(reports).chain(verdicts) {
+            assert_eq!(DigestMessage::from_bytes(&message.to_bytes()), Ok(message));
+        }
+        assert!(DigestMessage::from_bytes(&4.to_bytes()).is_err());
+    }
+}

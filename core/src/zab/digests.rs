@@ -1,0 +1,96 @@
+//! Decides which member is wrong when trees differ, and keeps the evidence about this member's tree between roles.
+//!
+//! The digest in a transaction is only the leader's prediction, so a mismatch does not show who is wrong. The leader
+//! therefore collects the digests of the actual trees at one zxid (see `leader::digests`). The rules are:
+//!
+//! - A member discards its tree only if a quorum agrees on another tree. The leader has one vote like any member.
+//! - A tree that came from a leader's snapshot repeats that leader's errors. It counts towards no quorum until a quorum
+//!   without it, or the whole ensemble, has confirmed it.
+//! - A leader whose tree is disputed sends no snapshot, because that could overwrite the correct tree.
+//! - A ZooKeeper member reports no digest, so it counts like a member that is down.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ServerId;
+use super::quorum::RequiredQuorums;
+use crate::wire::quorum::{DigestVerdict, DigestVote};
+
+/// The evidence about this member's tree.
+#[derive(Debug, Default)]
+pub(super) struct TreeEvidence {
+    /// Whether the tree comes from a leader's snapshot and has not been confirmed since.
+    pub(super) is_copy: bool,
+    /// Whether the tree failed to match a transaction's digest and has not been compared since.
+    pub(super) is_suspect: bool,
+    /// The members whose trees differed from this one without a quorum for either.
+    pub(super) disputes: BTreeSet<ServerId>,
+}
+
+impl TreeEvidence {
+    /// Records a verdict on this member's tree.
+    pub(super) fn record(&mut self, verdict: DigestVerdict) {
+        self.is_suspect &= verdict == DigestVerdict::NotCompared;
+        self.is_copy &= verdict != DigestVerdict::Confirmed;
+        if matches!(verdict, DigestVerdict::Confirmed | DigestVerdict::Outvoted) {
+            self.disputes.clear();
+        }
+    }
+
+    /// Records whether the tree of member `other` differs from this one.
+    pub(super) fn set_disputed(&mut self, other: ServerId, differs: bool) {
+        if differs {
+            self.disputes.insert(other);
+        } else {
+            self.disputes.remove(&other);
+        }
+    }
+}
+
+/// Returns the digest that a quorum has, if any. `is_complete` means that no more votes will arrive.
+pub(super) fn quorum_digest(
+    votes: &BTreeMap<ServerId, DigestVote>,
+    quorums: &RequiredQuorums,
+    is_complete: bool,
+) -> Option<u64> {
+    let digests: BTreeSet<u64> = votes.values().filter_map(|vote| vote.digest).collect();
+    // If all voters agree, no other tree is left that a copy could outvote. Without this rule, an ensemble in which a
+    // majority started from snapshots could never confirm them.
+    let has_voted = |id: &ServerId| votes.get(id).is_some_and(|vote| vote.digest.is_some());
+    let is_unanimous = is_complete && digests.len() == 1 && quorums.voters().iter().all(has_voted);
+    digests.into_iter().find(|digest| {
+        let supports = |id| votes.get(&id).is_some_and(|vote| vote.digest == Some(*digest) && !vote.is_copy);
+        is_unanimous || quorums.are_met(supports)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zab::QuorumVerifier;
+
+    /// Tallies one character per member, starting with id 1: a letter is a digest, in upper case for a copy, and `-` is
+    /// no report. The first `voters` members vote.
+    fn winner(voters: i64, reports: &str) -> Option<char> {
+        let vote = |report: u8| DigestVote {
+            digest: Some(report.to_ascii_lowercase().into()),
+            is_copy: report.is_ascii_uppercase(),
+        };
+        let reports = (1..).zip(reports.bytes()).filter(|(_, report)| *report != b'-');
+        let votes = reports.map(|(id, report)| (id, vote(report))).collect();
+        let quorums = RequiredQuorums::single(QuorumVerifier::majority((1..=voters).collect()));
+        quorum_digest(&votes, &quorums, true).map(|digest| char::from(digest as u8))
+    }
+
+    #[test]
+    fn only_a_quorum_of_voters_decides() {
+        assert_eq!([winner(3, "aab"), winner(3, "abb"), winner(5, "ab-bb")], [Some('a'), Some('b'), Some('b')]);
+        assert_eq!([winner(3, "ab-"), winner(3, "abc"), winner(5, "abb--"), winner(4, "aabb")], [None; 4]);
+        assert_eq!(winner(3, "ab-bb"), None, "observers have no vote");
+    }
+
+    #[test]
+    fn a_copy_counts_only_if_the_whole_ensemble_agrees() {
+        assert_eq!([winner(3, "aAb"), winner(3, "aA-"), winner(3, "aAAb")], [None; 3]);
+        assert_eq!([winner(3, "aAA"), winner(3, "aaB")], [Some('a'); 2]);
+    }
+}

@@ -1,0 +1,54 @@
+//! How a running member gives up its history, and with it the right to serve, lead and vote.
+
+use super::election::epoch_in_vote;
+use super::peer::{ResignationState, RoleState, ZabPeer};
+use super::{MissingVotes, RoleExitReason, ServerId, ZabOutput};
+use crate::wire::quorum::VoteNotification;
+
+impl ZabPeer {
+    /// Returns the voters that cannot help to elect a leader, if this member is in an election and knows of a voter
+    /// that may have lost data.
+    pub fn missing_votes(&self) -> Option<MissingVotes> {
+        self.election.missing_votes().filter(|_| matches!(self.state, RoleState::Looking))
+    }
+
+    pub(super) fn on_damaged(&mut self, now_ms: u64, reason: String) {
+        let is_standalone = matches!(&self.state, RoleState::Leading(leader) if leader.is_standalone());
+        if !is_standalone && self.core.epochs.has_history() {
+            tracing::warn!(%reason, "this member will not serve or vote until it has synced with a leader");
+            self.give_up_history(now_ms, reason);
+        }
+    }
+
+    /// Handles the epoch in a voter's notification, if this member has no epoch of its own.
+    ///
+    /// An empty member is either new or wiped. It may help to start a new ensemble. But if the ensemble has had a
+    /// leader, this member may have acknowledged transactions that the other members of a new quorum lack.
+    pub(super) fn on_peer_epoch(&mut self, now_ms: u64, from: ServerId, notification: &VoteNotification) {
+        let epoch = epoch_in_vote(notification.peer_epoch);
+        if epoch == 0 || self.core.epochs.accepted() > 0 || !self.core.members.quorums().is_voter(from) {
+            return;
+        }
+        if self.core.epochs.is_unconfirmed() {
+            let reason = format!("it started without data, but member {from} reports that epoch {epoch} has begun");
+            tracing::info!(%reason, "this member will not vote until it has synced with a leader");
+            self.give_up_history(now_ms, reason);
+        }
+        // A quorum has accepted this epoch, so no older leader can commit. Recording it also keeps the epoch from being
+        // used again if the operator accepts the loss.
+        if !self.core.epochs.has_history() && self.core.epochs.is_plausible(epoch) {
+            self.core.accept_epoch(epoch);
+        }
+    }
+
+    fn give_up_history(&mut self, now_ms: u64, reason: String) {
+        for link in std::mem::take(&mut self.early_learners).into_keys() {
+            self.core.emit(ZabOutput::Disconnect { link });
+        }
+        self.leave_role(RoleExitReason::Damaged);
+        self.core.lose_history(reason);
+        if self.resignation == ResignationState::None {
+            self.start_election(now_ms, now_ms);
+        }
+    }
+}

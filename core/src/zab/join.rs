@@ -1,0 +1,90 @@
+//! The step from an election to an established leader: timeouts for a winner that cannot be reached, and the transfer
+//! of a more recent history to a winner that lacks it.
+//!
+//! In a partial partition, the only member that a quorum can reach may have an older log than one of its learners. It
+//! must not lead with that log. The two then swap roles on their connection: the learner, called the donor, sends its
+//! log and `currentEpoch` as a leader would, but commits nothing. Afterwards both start a new election.
+//!
+//! The copy is safe for the same reason as an election: a history that ranks higher by `currentEpoch` and last zxid
+//! contains every committed transaction of one that ranks lower.
+
+use super::leader::Leader;
+use super::learner::Learner;
+use super::peer::{RoleState, ZabPeer};
+use super::{RoleExitReason, ZabOutput};
+
+impl ZabPeer {
+    /// Returns when [`ZabPeer::check_join`] is next due, in milliseconds.
+    pub(super) fn join_due_ms(&self) -> Option<u64> {
+        match (self.leader_query_ms(), self.join_deadline_ms()) {
+            (Some(query_ms), Some(deadline_ms)) => Some(query_ms.min(deadline_ms)),
+            (query_ms, deadline_ms) => query_ms.or(deadline_ms),
+        }
+    }
+
+    /// Gives up on a winner that no quorum has reached in time. Waiting for `initLimit` would delay the next candidate.
+    pub(super) fn check_join(&mut self, now_ms: u64) -> Result<(), RoleExitReason> {
+        if self.join_deadline_ms().is_none_or(|at| at > now_ms) {
+            if self.leader_query_ms().is_some_and(|at| at <= now_ms) {
+                self.election.query_leader(&mut self.core.outputs);
+            }
+            return Ok(());
+        }
+        match self.state {
+            // This server has not won, so release the learners that believe it has.
+            RoleState::Looking => {
+                let links = std::mem::take(&mut self.early_learners).into_keys();
+                self.core.outputs.extend(links.map(|link| ZabOutput::Disconnect { link }));
+                return Ok(());
+            }
+            RoleState::Leading(_) | RoleState::Learning(_) => self.election.count_timeout(),
+        }
+        let is_leader = matches!(self.state, RoleState::Leading(_));
+        Err(if is_leader { RoleExitReason::NoQuorumInTime } else { RoleExitReason::Unreachable })
+    }
+
+    fn join_deadline_ms(&self) -> Option<u64> {
+        let since_ms = match &self.state {
+            RoleState::Looking if self.early_learners.is_empty() => None,
+            RoleState::Looking => return Some(self.early_learners_since_ms + self.election.turn_ms()),
+            RoleState::Leading(leader) => leader.quorum_missing_since_ms(),
+            // A server that reports LEADING may need time for its disk, and notifies its voters if it gives up.
+            RoleState::Learning(learner) if learner.link().is_some() && self.election.is_leader_confirmed() => None,
+            RoleState::Learning(learner) => learner.awaits_leader_info().then_some(self.role_started_ms),
+        };
+        Some(since_ms? + self.election.join_timeout_ms())
+    }
+
+    /// Returns when to ask the elected server whether it leads, if it has not proposed an epoch by then.
+    fn leader_query_ms(&self) -> Option<u64> {
+        let RoleState::Learning(learner) = &self.state else { return None };
+        (learner.awaits_leader_info() && self.election.should_query_leader())
+            .then(|| self.role_started_ms + self.election.join_timeout_ms() / 2)
+    }
+
+    /// Tracks the quorum of a leader that is not established, and starts or ends a history transfer.
+    pub(super) fn advance_join(&mut self, now_ms: u64) {
+        match &mut self.state {
+            RoleState::Looking => {}
+            RoleState::Leading(leader) if leader.is_established() => {}
+            RoleState::Leading(leader) if leader.is_donor() => {
+                if leader.links().next().is_none() {
+                    self.restart_election(now_ms, RoleExitReason::HistoryTransferEnded);
+                }
+            }
+            RoleState::Leading(leader) => {
+                leader.track_quorum(&self.core, now_ms);
+                let Some((link, donor)) = leader.history_donor(&self.core) else { return };
+                tracing::warn!(donor, "a learner has a more recent history but cannot lead; copying its history");
+                let others = leader.links().filter(|other| *other != link);
+                self.core.outputs.extend(others.map(|link| ZabOutput::Disconnect { link }));
+                self.state = RoleState::Learning(Box::new(Learner::copying(&mut self.core, now_ms, donor, link)));
+            }
+            RoleState::Learning(learner) => {
+                let Some((link, last)) = learner.history_request() else { return };
+                let donor = Leader::donor(&mut self.core, now_ms, (learner.leader(), link), last);
+                self.state = RoleState::Leading(Box::new(donor));
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Confirms leadership before a `sync` or a probe is answered, like `ReadIndex` in Raft. No clock is involved.
+//!
+//! A request is confirmed once a quorum has responded to something that the leader sent after the request arrived: a
+//! PING or a proposal. A member responds only while it is in this epoch, so no later leader had been established when
+//! the request arrived. A request therefore never delays a later commit.
+//!
+//! Learners answer each PING in order, so the leader matches replies by counting. A follower gets an extra PING only
+//! when it has answered all earlier ones, and that PING confirms all requests so far.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{Leader, LearnerHandler, LearnerHandlerStage};
+use crate::wire::Zxid;
+use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
+use crate::zab::core::PeerCore;
+use crate::zab::{LinkId, ServerId, ZabOutput};
+
+/// A request that needs confirmation. The link is `None` for a request of the leader itself.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::zab) enum ReadRequest {
+    /// Answered after the commits of all earlier proposals.
+    Sync(Option<LinkId>),
+    /// Answered after the commits so far.
+    Probe(Option<LinkId>),
+}
+
+#[derive(Debug)]
+struct PendingRead {
+    number: u64,
+    /// The end of the log when the request arrived.
+    last_proposed: Zxid,
+    request: ReadRequest,
+}
+
+/// The leader's unanswered requests, numbered from 1 in order of arrival.
+#[derive(Debug, Default)]
+pub(super) struct ReadIndex {
+    last_number: u64,
+    unconfirmed: VecDeque<PendingRead>,
+    /// The newest request that each follower has confirmed.
+    confirmed: BTreeMap<ServerId, u64>,
+    /// For each confirmed local `sync`, the commit that it waits for.
+    local_syncs: VecDeque<Zxid>,
+}
+
+impl ReadIndex {
+    pub(super) fn unconfirmed_forwarded_syncs(&self) -> usize {
+        self.unconfirmed.iter().filter(|read| matches!(read.request, ReadRequest::Sync(Some(_)))).count()
+    }
+}
+
+#[derive(Debug)]
+struct SentPing {
+    /// The newest request that the reply confirms.
+    read_number: u64,
+    /// The last commit that was sent before the PING.
+    last_commit: Zxid,
+}
+
+/// The PINGs that one learner has not answered, and the commits that it has not confirmed receiving.
+#[derive(Debug, Default)]
+pub(super) struct LearnerPings {
+    /// The PINGs sent after UPTODATE, oldest first.
+    unanswered: VecDeque<SentPing>,
+    /// Whether the learner has acknowledged UPTODATE. Earlier replies answer earlier PINGs, which ZooKeeper ignores.
+    pub(super) is_counted: bool,
+    /// Whether the learner sends probes, and so stops serving by itself when it lags. ZooKeeper does not.
+    pub(super) has_probed: bool,
+    /// Samples of the last commit, each with its time in milliseconds, that no reply has covered yet.
+    unreceived: VecDeque<(Zxid, u64)>,
+}
+
+impl LearnerPings {
+    /// Samples the last commit. Returns whether the learner lacks a commit that is at least `limit_ms` old, and may not
+    /// notice that by itself.
+    pub(super) fn sample_lag(&mut self, committed: Zxid, now_ms: u64, limit_ms: u64) -> bool {
+        if self.has_probed || !self.is_counted {
+            return false;
+        }
+        self.unreceived.push_back((committed, now_ms));
+        self.unreceived.front().is_some_and(|(_, at_ms)| now_ms >= at_ms + limit_ms)
+    }
+}
+
+impl Leader {
+    /// Answers `request` once leadership is confirmed. It is dropped unless the leader is established.
+    pub(in crate::zab) fn request_read(&mut self, core: &mut PeerCore, request: ReadRequest) {
+        if self.is_established() {
+            self.reads.last_number += 1;
+            let read = PendingRead { number: self.reads.last_number, last_proposed: core.log.last(), request };
+            self.reads.unconfirmed.push_back(read);
+            self.advance_reads(core);
+        }
+    }
+
+    pub(super) fn send_ping(&mut self, core: &mut PeerCore, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        if learner.stage == LearnerHandlerStage::Active {
+            let ping = SentPing { read_number: self.reads.last_number, last_commit: learner.feed.last_commit_sent };
+            learner.pings.unanswered.push_back(ping);
+        }
+        core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });
+    }
+
+    pub(super) fn on_ping_reply(&mut self, core: &mut PeerCore, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.pings.is_counted) else { return };
+        let Some(ping) = learner.pings.unanswered.pop_front() else { return };
+        learner.pings.unreceived.retain(|(zxid, _)| *zxid > ping.last_commit);
+        if !learner.observer && core.members.quorums().is_voter(learner.id) {
+            let confirmed = self.reads.confirmed.entry(learner.id).or_default();
+            *confirmed = ping.read_number.max(*confirmed);
+        }
+        self.advance_reads(core);
+    }
+
+    /// Answers the requests that a quorum has confirmed, and asks the idle followers to confirm the others.
+    ///
+    /// A request needs the same quorums as a new proposal: joint ones during a reconfiguration.
+    pub(super) fn advance_reads(&mut self, core: &mut PeerCore) {
+        let me = core.config.server_id;
+        while let Some(read) = self.reads.unconfirmed.pop_front_if(|read| {
+            let has_confirmed = |id| self.reads.confirmed.get(&id).is_some_and(|number| *number >= read.number);
+            core.members.quorums().are_met(|id| id == me || has_confirmed(id))
+        }) {
+            self.answer_read(core, &read);
+        }
+        let Some(newest) = self.reads.unconfirmed.back().map(|read| read.number) else { return };
+        let can_confirm = |learner: &LearnerHandler| {
+            learner.stage == LearnerHandlerStage::Active
+                && !learner.observer
+                && core.members.quorums().is_voter(learner.id)
+                && learner.pings.unanswered.is_empty()
+                && self.reads.confirmed.get(&learner.id).is_none_or(|number| *number < newest)
+        };
+        for link in self.links_where(can_confirm) {
+            self.send_ping(core, link);
+        }
+    }
+
+    /// Answers the requests that arrived before `zxid` was proposed. A quorum has acknowledged `zxid`, which is about
+    /// to commit.
+    pub(super) fn confirm_reads_before(&mut self, core: &mut PeerCore, zxid: Zxid) {
+        while let Some(read) = self.reads.unconfirmed.pop_front_if(|read| read.last_proposed < zxid) {
+            self.answer_read(core, &read);
+        }
+    }
+
+    fn answer_read(&mut self, core: &mut PeerCore, read: &PendingRead) {
+        match read.request {
+            ReadRequest::Sync(Some(link)) => self.defer_reply(core, link, read.last_proposed, ZabPacket::Sync),
+            ReadRequest::Sync(None) => {
+                self.reads.local_syncs.push_back(read.last_proposed);
+                self.complete_local_syncs(core);
+            }
+            ReadRequest::Probe(Some(link)) => self.session_revalidated(core, link, PROBE_SESSION, false),
+            ReadRequest::Probe(None) => core.emit(ZabOutput::ProbeAnswered),
+        }
+    }
+
+    pub(super) fn complete_local_syncs(&mut self, core: &mut PeerCore) {
+        while self.reads.local_syncs.pop_front_if(|after| *after <= core.log.delivered()).is_some() {
+            core.emit(ZabOutput::Synced);
+        }
+    }
+}

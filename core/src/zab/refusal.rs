@@ -1,0 +1,47 @@
+//! The backoff and error report after a member has refused a leader whose history lacks its committed transactions.
+//!
+//! Such a leader was elected by members that lost their data or belong to another ensemble. Only an operator can decide
+//! which history is right. The member keeps taking part in elections, but ignores votes for that leader for a time that
+//! doubles with each refusal. It then tries again, and repeats the error.
+
+use super::RoleExitReason;
+use super::peer::{LeaderRefusals, RoleState, ZabPeer};
+
+/// The longest time between two attempts, in multiples of `initLimit`.
+const MAX_BACKOFF_FACTOR: u64 = 16;
+/// The number of consecutive refusals that are not reported if the leader may only be lagging.
+const QUIET_REFUSALS: u32 = 2;
+
+impl ZabPeer {
+    /// Returns whether this member has refused a leader for an unrelated or older history since it last served clients.
+    pub fn has_refused_leader(&self) -> bool {
+        self.refusals.is_reported
+    }
+
+    /// Reports the refusal and starts the backoff, if the current role is about to end because of one.
+    pub(super) fn note_refusal(&mut self, now_ms: u64, reason: RoleExitReason) {
+        let RoleState::Learning(learner) = &self.state else { return };
+        let (leader, config) = (learner.leader(), &self.core.config);
+        let (first_backoff_ms, is_reported) = match reason {
+            RoleExitReason::LeaderBehind { .. } => (config.tick_ms, self.refusals.count >= QUIET_REFUSALS),
+            RoleExitReason::WouldLoseCommitted { .. }
+            | RoleExitReason::DifferentTransaction(_)
+            | RoleExitReason::ConflictingSnapshot => (config.init_ms(), true),
+            _ => return,
+        };
+        let max_backoff_ms = config.init_ms().saturating_mul(MAX_BACKOFF_FACTOR);
+        let retry_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count)).min(max_backoff_ms);
+        self.election.exclude(leader, now_ms.saturating_add(retry_ms));
+        self.refusals = LeaderRefusals { count: self.refusals.count.saturating_add(1), is_reported };
+        if is_reported {
+            tracing::error!(
+                leader,
+                %reason,
+                retry_ms,
+                "refusing a leader with an unrelated or older history; this member keeps its data and does not serve. \
+                 If this member has the right data, stop all members and replace version-2 on the others with a copy \
+                 of this member's. If the leader has the right data, stop this member and move its version-2 aside"
+            );
+        }
+    }
+}

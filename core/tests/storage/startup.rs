@@ -1,0 +1,290 @@
+//! Tests the decision at startup whether a server's files are intact, and the repair of damaged files with a crash at
+//! every disk operation.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use menagerie_core::state::tree::SnapshotCursor;
+use menagerie_core::storage::{
+    self, Disk, DurableStore, Error, LocalHistory, MemDisk, RecoverOptions, StartOptions, StartedStorage, StoreOptions,
+    TxnLog, TxnLogOptions, snapshot,
+};
+use menagerie_core::wire::Zxid;
+
+use super::support::{HistoryStep, TxnHistory};
+
+const SNAP: &str = "/data";
+const LOG: &str = "/logs";
+const LOGS: [&str; 3] = ["/logs/log.100000001", "/logs/log.200000001", "/logs/log.300000001"];
+const LAST: Zxid = Zxid::new(3, 4);
+const INTACT: LocalHistory = LocalHistory::Intact { accepted: 3, current: 3 };
+
+fn options() -> StartOptions {
+    let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
+    let store = StoreOptions { log, recover: RecoverOptions::default() };
+    StartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
+}
+
+fn start_with(mem: &MemDisk, options: &StartOptions) -> Result<StartedStorage, Error> {
+    storage::start(&shared(mem), Path::new(SNAP), Path::new(LOG), options)
+}
+
+fn start(mem: &MemDisk) -> StartedStorage {
+    start_with(mem, &options()).unwrap()
+}
+
+fn shared(mem: &MemDisk) -> Arc<dyn Disk> {
+    Arc::new(mem.clone())
+}
+
+fn empty_disk() -> MemDisk {
+    let mem = MemDisk::new();
+    for dir in [SNAP, LOG] {
+        mem.create_dir_all(Path::new(dir)).unwrap();
+    }
+    mem
+}
+
+fn write_snapshot(mem: &MemDisk, history: &TxnHistory) {
+    let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
+    snapshot::write(mem, Path::new(SNAP), cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap();
+}
+
+fn next_entry(history: &mut TxnHistory) -> bytes::Bytes {
+    history.entry(&HistoryStep::OpenSession { session: history.zxid.counter() as u8 })
+}
+
+/// Returns the disk of a member with four transactions in each of three epochs, one log per epoch, and the history.
+fn member() -> (MemDisk, TxnHistory) {
+    let (mem, mut history) = (empty_disk(), TxnHistory::new());
+    write_snapshot(&mem, &history);
+    for epoch in 1..=3 {
+        let mut store = start(&mem).store;
+        store.set_accepted_epoch(epoch).and_then(|()| store.set_current_epoch(epoch)).unwrap();
+        history.zxid = Zxid::new(epoch, 0);
+        for _ in 0..4 {
+            let entry = next_entry(&mut history);
+            store.append(history.zxid, &entry).unwrap();
+        }
+        store.sync().unwrap();
+    }
+    mem.crash(|all| all);
+    (mem, history)
+}
+
+fn remove(mem: &MemDisk, path: &str) {
+    mem.remove(Path::new(path)).unwrap();
+    mem.crash(|all| all);
+}
+
+fn is_lost(mem: &MemDisk) -> bool {
+    matches!(start(mem).history, LocalHistory::Lost { .. })
+}
+
+/// Performs a member's writes for a SNAP sync with the leader of epoch 4.
+fn resync(mem: &MemDisk, store: &mut DurableStore, history: &TxnHistory) -> Result<(), Error> {
+    let mut image = Vec::new();
+    let cursor = SnapshotCursor::new(&history.tree);
+    snapshot::write_stream(&mut image, cursor, &history.sessions, |visit| visit(&history.tree))?;
+    store.set_accepted_epoch(4)?;
+    let options = RecoverOptions::default();
+    let received = storage::receive_snapshot(&shared(mem), Path::new(SNAP), 1, LAST, &mut &image[..], &options)?;
+    store.install(&received)?;
+    store.set_current_epoch(4)
+}
+
+fn is_kept(mem: &MemDisk, path: &str, zxid: Zxid) -> bool {
+    let path = PathBuf::from(path);
+    let aside = path.with_file_name(format!("damaged.{:x}", zxid.0)).join(path.file_name().unwrap());
+    mem.len(&aside).is_ok()
+}
+
+#[test]
+fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
+    for path in LOGS.into_iter().chain(["/data/snapshot.0", "/data/acceptedEpoch", "/data/currentEpoch"]) {
+        let (mem, _) = member();
+        let bytes = mem.contents(Path::new(path)).unwrap();
+        remove(&mem, path);
+        let started = start(&mem);
+        assert!(matches!(started.history, LocalHistory::Lost { accepted: 3, current: 3, .. }), "{path}");
+        assert_eq!(started.data.last_zxid, Zxid::ZERO, "{path}");
+        mem.insert_file(Path::new(path), &bytes);
+        let started = start(&mem);
+        assert_eq!((started.history, started.data.last_zxid), (INTACT, LAST), "{path}");
+        assert_eq!(storage::accept_loss(&mem, Path::new(SNAP)).unwrap(), None);
+    }
+}
+
+#[test]
+fn log_cut_at_any_byte_is_detected() {
+    let (mem, _) = member();
+    for path in LOGS.map(Path::new) {
+        let bytes = mem.contents(path).unwrap();
+        for cut in 0..=bytes.iter().rposition(|byte| *byte != 0).unwrap() {
+            let mem = mem.fork();
+            mem.insert_file(path, &bytes[..cut]);
+            assert!(is_lost(&mem), "{} cut at {cut}", path.display());
+            assert_eq!(mem.contents(path).unwrap(), bytes[..cut], "the damaged file must stay");
+        }
+    }
+}
+
+#[test]
+fn deleting_a_corrupt_log_does_not_hide_the_loss_even_without_watermarks() {
+    let (mem, _) = member();
+    remove(&mem, "/data/watermarks");
+    let intact = mem.contents(Path::new(LOGS[2])).unwrap();
+    let mut bytes = intact.clone();
+    bytes[40] ^= 1;
+    mem.insert_file(Path::new(LOGS[2]), &bytes);
+    assert!(is_lost(&mem));
+    remove(&mem, LOGS[2]);
+    assert!(is_lost(&mem));
+    mem.insert_file(Path::new(LOGS[2]), &intact);
+    assert_eq!(start(&mem).history, INTACT);
+}
+
+#[test]
+fn decreased_or_unreadable_epoch_is_detected() {
+    for (path, text) in
+        [("/data/currentEpoch", &b"2"[..]), ("/data/acceptedEpoch", b""), ("/data/currentEpoch", b"\xb3")]
+    {
+        let (mem, _) = member();
+        mem.insert_file(Path::new(path), text);
+        assert!(is_lost(&mem), "{path}");
+    }
+}
+
+#[test]
+fn damage_that_another_file_covers_is_no_loss_but_is_not_sent_to_learners() {
+    let (mem, history) = member();
+    write_snapshot(&mem, &history);
+    let damaged = mem.fork();
+    damaged.insert_file(Path::new("/data/snapshot.300000004"), b"garbage");
+    assert_eq!(start(&damaged).history, INTACT);
+    remove(&mem, LOGS[1]);
+    assert_eq!(start(&mem).history, INTACT);
+    let recent = storage::recent_entries(&shared(&mem), Path::new(SNAP), Path::new(LOG), LAST, 99, 9999, 999).unwrap();
+    assert_eq!((recent.before, recent.entries.len()), (Zxid::new(3, 1), 3));
+}
+
+/// ZooKeeper does not update the watermarks. It truncates a log only after it has accepted a new epoch.
+#[test]
+fn truncation_by_zookeeper_is_no_loss() {
+    let (mem, _) = member();
+    mem.insert_file(Path::new("/data/acceptedEpoch"), b"4");
+    TxnLog::open(shared(&mem), LOG, TxnLogOptions::default()).truncate(Zxid::new(2, 4)).unwrap();
+    let damaged = mem.fork();
+    assert_eq!(start(&mem).history, LocalHistory::Intact { accepted: 4, current: 3 });
+    remove(&damaged, LOGS[1]);
+    assert!(is_lost(&damaged), "committed epochs are still checked");
+}
+
+#[test]
+fn empty_member_is_trusted_only_if_it_is_declared_new() {
+    let history = |mem: &MemDisk, autocreate, is_declared_new| {
+        start_with(mem, &StartOptions { autocreate, is_declared_new, ..options() }).unwrap().history
+    };
+    let mem = empty_disk();
+    assert_eq!(history(&mem, true, false), LocalHistory::Unconfirmed);
+    assert!(matches!(history(&mem, false, false), LocalHistory::Lost { .. }));
+    assert!(matches!(history(&mem, true, false), LocalHistory::Lost { .. }), "the loss is durable");
+    assert_eq!(history(&mem, false, true), LocalHistory::Intact { accepted: 0, current: 0 });
+    let (mem, _) = member();
+    for path in LOGS {
+        remove(&mem, path);
+    }
+    assert!(matches!(history(&mem, true, true), LocalHistory::Lost { .. }), "the marker does not hide lost logs");
+}
+
+#[test]
+fn interrupted_resync_leaves_the_member_without_history_and_keeps_its_files() {
+    for (lost, crash) in [(LOGS[2], 0), (LOGS[2], u64::MAX), ("/data/acceptedEpoch", 0), ("/data/acceptedEpoch", 1)] {
+        for failing in 0.. {
+            let (mem, history) = member();
+            remove(&mem, lost);
+            let mut store = start(&mem).store;
+            mem.fail_after(failing, ErrorKind::Other);
+            let is_done = resync(&mem, &mut store, &history).is_ok();
+            mem.crash(|all| all.min(crash));
+            let mut started = start(&mem);
+            if matches!(started.history, LocalHistory::Lost { .. }) {
+                assert!(!is_done);
+                resync(&mem, &mut started.store, &history).unwrap();
+                started = start(&mem);
+            }
+            let repaired = (LocalHistory::Intact { accepted: 4, current: 4 }, LAST);
+            assert_eq!((started.history, started.data.last_zxid), repaired, "{lost} {failing}");
+            assert!(["/data/snapshot.0", LOGS[0], LOGS[1]].iter().all(|path| is_kept(&mem, path, LAST)), "{failing}");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
+    let prefix = Zxid::new(1, 4);
+    for crash in [0, u64::MAX] {
+        for failing in 0.. {
+            let (mem, _) = member();
+            remove(&mem, LOGS[1]);
+            assert!(is_lost(&mem));
+            assert!(storage::accept_loss(&mem, Path::new(SNAP)).unwrap().unwrap().contains("missing the transactions"));
+            mem.fail_after(failing, ErrorKind::Other);
+            let is_done = start_with(&mem, &options()).is_ok();
+            mem.crash(|all| all.min(crash));
+            let started = start(&mem);
+            assert!(matches!(started.history, LocalHistory::Intact { accepted: 10_003.., current: 1 }), "{failing}");
+            assert_eq!(started.data.last_zxid, prefix);
+            assert!(is_kept(&mem, LOGS[0], prefix) && is_kept(&mem, LOGS[2], prefix), "{failing}");
+            // The decision applies only once.
+            remove(&mem, "/data/snapshot.100000004");
+            assert!(is_lost(&mem), "{failing}");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn nothing_is_purged_while_the_files_are_damaged() {
+    let (mem, history) = member();
+    write_snapshot(&mem, &history);
+    remove(&mem, "/data/currentEpoch");
+    assert!(is_lost(&mem));
+    assert_eq!(storage::purge(&mem, Path::new(SNAP), Path::new(LOG), 1).unwrap(), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn batch_costs_one_fsync() {
+    let (mem, mut history) = member();
+    let mut store = start(&mem).store;
+    let mut fsyncs = || {
+        let (before, entry) = (mem.sync_count(), next_entry(&mut history));
+        store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
+        mem.sync_count() - before
+    };
+    // The first batch also creates a log file.
+    assert_eq!([fsyncs(), fsyncs(), fsyncs()], [2, 1, 1]);
+}
+
+/// Regression test: a process died before its fsync. The next one read the transactions from the page cache and wrote
+/// later ones, and a power failure then left a gap before them.
+#[test]
+fn recovered_transactions_survive_a_power_failure() {
+    let (mem, mut history) = (empty_disk(), TxnHistory::new());
+    write_snapshot(&mem, &history);
+    let mut log = TxnLog::open(shared(&mem), LOG, TxnLogOptions { force_sync: false, ..options().store.log });
+    let entry = next_entry(&mut history);
+    log.append(history.zxid, &entry).and_then(|()| log.sync()).unwrap();
+    let recover = || storage::recover(&shared(&mem), Path::new(SNAP), Path::new(LOG), &RecoverOptions::default());
+    recover().unwrap();
+    mem.crash(|_| 0);
+    assert_eq!(recover().unwrap().last_zxid, history.zxid);
+}

@@ -1,0 +1,120 @@
+//! A TCP proxy on loopback between a learner and its leader's quorum port, for slow and broken links.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use super::ensemble::{MemberSpec, ProcessEnsemble};
+
+/// The size of a forwarded chunk, in bytes.
+const CHUNK_BYTES: usize = 8 * 1024;
+/// The time that a slow link takes for one byte, which allows 50 kB/s.
+const SLOW_BYTE_TIME: Duration = Duration::from_micros(20);
+
+/// A proxy through which one member reaches another's quorum port. It stops accepting connections on drop.
+#[derive(Debug)]
+pub struct QuorumPortProxy {
+    address: SocketAddr,
+    state: Arc<QuorumProxyState>,
+}
+
+#[derive(Debug, Default)]
+struct QuorumProxyState {
+    is_slow: AtomicBool,
+    is_cut: AtomicBool,
+    is_stopped: AtomicBool,
+    accepted: AtomicUsize,
+    /// The learner's and the leader's end of each forwarded connection, and only the learner's end of the others.
+    connections: Mutex<Vec<(TcpStream, Option<TcpStream>)>>,
+}
+
+impl QuorumPortProxy {
+    /// Starts a proxy, and configures member `learner` to reach member `leader` through it from its next start on.
+    pub fn insert(ensemble: &ProcessEnsemble, learner: i64, leader: i64) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let (address, spec) = (listener.local_addr()?, ensemble.member(leader).spec());
+        let proxied = MemberSpec { quorum: address.port(), ..spec.clone() };
+        ensemble.member(learner).set(&[(format!("server.{leader}"), proxied.server_value())])?;
+        let (state, target) = (Arc::<QuorumProxyState>::default(), SocketAddr::from((spec.host, spec.quorum)));
+        let shared = Arc::clone(&state);
+        thread::spawn(move || {
+            for learner in listener.incoming().flatten().take_while(|_| !shared.is_stopped.load(Ordering::SeqCst)) {
+                // If the leader refuses the connection, the learner's connection closes too.
+                let _ = shared.forward(learner, target);
+            }
+        });
+        Ok(QuorumPortProxy { address, state })
+    }
+
+    /// Limits the rate towards the learner, or removes the limit. The proxy buffers the backlog, followed by the close.
+    pub fn set_slow(&self, is_slow: bool) {
+        self.state.is_slow.store(is_slow, Ordering::SeqCst);
+    }
+
+    /// Stops forwarding. The learner sees its connections close, and the leader sees only silence. New connections are
+    /// accepted and ignored.
+    pub fn cut(&self) {
+        self.state.is_cut.store(true, Ordering::SeqCst);
+        for (learner, _) in self.state.connections.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            // The connection may be closed already.
+            let _ = learner.shutdown(Shutdown::Both);
+        }
+    }
+
+    /// Returns the number of connections that the learner has opened.
+    pub fn accepted(&self) -> usize {
+        self.state.accepted.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for QuorumPortProxy {
+    fn drop(&mut self) {
+        self.state.is_stopped.store(true, Ordering::SeqCst);
+        self.set_slow(false);
+        // Wake the accepting thread.
+        let _ = TcpStream::connect(self.address);
+    }
+}
+
+impl QuorumProxyState {
+    fn forward(self: &Arc<Self>, learner: TcpStream, target: SocketAddr) -> io::Result<()> {
+        self.accepted.fetch_add(1, Ordering::SeqCst);
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let leader = if self.is_cut.load(Ordering::SeqCst) { None } else { Some(TcpStream::connect(target)?) };
+        if let Some(leader) = &leader {
+            self.copy(learner.try_clone()?, leader.try_clone()?, false)?;
+            self.copy(leader.try_clone()?, learner.try_clone()?, true)?;
+        }
+        connections.push((learner, leader));
+        Ok(())
+    }
+
+    fn copy(self: &Arc<Self>, mut from: TcpStream, mut to: TcpStream, may_be_slow: bool) -> io::Result<()> {
+        to.set_nodelay(true)?;
+        let ((sender, chunks), state) = (mpsc::channel::<Vec<u8>>(), Arc::clone(self));
+        thread::spawn(move || {
+            let mut chunk = [0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = from.read(&mut chunk)
+                && sender.send(chunk[..length].to_vec()).is_ok()
+            {}
+        });
+        thread::spawn(move || {
+            for chunk in chunks {
+                if may_be_slow && state.is_slow.load(Ordering::SeqCst) {
+                    thread::sleep(SLOW_BYTE_TIME * chunk.len() as u32);
+                }
+                if !state.is_cut.load(Ordering::SeqCst) && to.write_all(&chunk).is_err() {
+                    break;
+                }
+            }
+            if !state.is_cut.load(Ordering::SeqCst) {
+                // The connection may be closed already.
+                let _ = to.shutdown(Shutdown::Both);
+            }
+        });
+        Ok(())
+    }
+}

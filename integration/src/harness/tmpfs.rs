@@ -1,0 +1,44 @@
+//! A small file system for tests that fill a disk. Requires permission to mount.
+
+use std::io;
+use std::path::Path;
+use std::process::Command;
+
+use super::requirement;
+
+/// A mounted tmpfs, which is unmounted on drop. Drop the servers that use it first.
+#[derive(Debug)]
+pub struct SmallTmpfs(tempfile::TempDir);
+
+impl SmallTmpfs {
+    /// Mounts a file system of `mib` MiB. If mounting is not permitted, reports the test as skipped and returns `None`.
+    pub fn mount(mib: u32) -> io::Result<Option<Self>> {
+        let disk = SmallTmpfs(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
+        let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], disk.path());
+        // Resizing also checks that remounting is permitted.
+        let Err(error) = mounted.and_then(|()| disk.resize(mib)) else { return Ok(Some(disk)) };
+        requirement::skip_or_fail("mount", &format!("cannot mount a tmpfs: {error}")).map(|()| None)
+    }
+
+    /// Returns the mount point.
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// Sets the size to `mib` MiB.
+    pub fn resize(&self, mib: u32) -> io::Result<()> {
+        mount(&["-o", &format!("remount,size={mib}m")], self.path())
+    }
+}
+
+impl Drop for SmallTmpfs {
+    fn drop(&mut self) {
+        // An unmount failure cannot be handled here.
+        let _ = Command::new("umount").arg(self.path()).output();
+    }
+}
+
+fn mount(arguments: &[&str], at: &Path) -> io::Result<()> {
+    let output = Command::new("mount").args(arguments).arg(at).output()?;
+    if output.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&output.stderr))) }
+}

@@ -1,0 +1,237 @@
+//! The partition simulation: Zab under one lasting connectivity graph, with ZooKeeper's default timeouts.
+//!
+//! A graph says, for each ordered pair of members, whether notifications arrive and whether the first can connect to
+//! the second's quorum port. If the graph has a *hub*, a member that a quorum reaches on both ports, a leader must
+//! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
+
+use super::command::Simulation;
+use super::consensus::{ConsensusModel, ConsensusOptions};
+use super::consensus_bugs::ConsensusBug;
+use super::nemesis::SimFault;
+use super::network::{DialFailure, MemberIndex};
+use super::violation::{SimViolation, violated};
+use super::world::{SimDriver, SimWorld};
+use menagerie_core::zab::{ZabConfig, ZabInput};
+
+/// The number of graphs of three members. Seeds from 1 to this number name them; later seeds draw graphs of five.
+pub const GRAPHS_OF_THREE: u64 = 1 << 12;
+/// The time at which the partition begins, in milliseconds.
+const ONSET_MS: u64 = 1_500;
+/// The default `initLimit`, in milliseconds.
+const INIT_LIMIT_MS: u64 = 20_000;
+/// The interval between two checks for new commits, in milliseconds. It exceeds every latency.
+const STEP_MS: u64 = 250;
+
+/// How the members notice the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PartitionOnset {
+    /// Packets are dropped, so members wait for `syncLimit`.
+    Silent,
+    /// All connections are reset.
+    Reset,
+    /// All members crash, and restart in the partitioned network.
+    Restart,
+}
+
+/// The directions that work between members.
+#[derive(Debug)]
+struct ConnectivityGraph {
+    members: usize,
+    /// The pairs of sender and recipient for which notifications arrive.
+    election: Vec<(MemberIndex, MemberIndex)>,
+    /// The pairs of learner and leader that can connect.
+    quorum: Vec<(MemberIndex, MemberIndex)>,
+}
+
+impl ConnectivityGraph {
+    fn for_seed(seed: u64) -> Self {
+        if seed <= GRAPHS_OF_THREE {
+            let edges =
+                |bits: u64| pairs(3).zip(0_u32..).filter(|(_, bit)| (bits >> *bit) & 1 == 1).map(|it| it.0).collect();
+            return ConnectivityGraph { members: 3, election: edges(seed), quorum: edges(seed >> 6) };
+        }
+        let mut rng = fastrand::Rng::with_seed(seed);
+        loop {
+            let (election_percent, quorum_percent, is_symmetric) = (rng.u8(30..100), rng.u8(10..90), rng.bool());
+            let mut election: Vec<_> = pairs(5).filter(|_| rng.u8(..100) < election_percent).collect();
+            if is_symmetric {
+                election = election.into_iter().filter(|(a, b)| a < b).flat_map(|(a, b)| [(a, b), (b, a)]).collect();
+            }
+            let quorum = pairs(5).filter(|_| rng.u8(..100) < quorum_percent).collect();
+            let graph = ConnectivityGraph { members: 5, election, quorum };
+            if graph.has_hub() {
+                return graph;
+            }
+        }
+    }
+
+    fn exchange_votes(&self, a: MemberIndex, b: MemberIndex) -> bool {
+        self.election.contains(&(a, b)) && self.election.contains(&(b, a))
+    }
+
+    fn has_hub(&self) -> bool {
+        let can_follow = |at, hub| self.exchange_votes(at, hub) && self.quorum.contains(&(at, hub));
+        (0..self.members).any(|hub| (0..self.members).filter(|at| can_follow(*at, hub)).count() >= self.members / 2)
+    }
+}
+
+fn pairs(members: usize) -> impl Iterator<Item = (MemberIndex, MemberIndex)> {
+    (0..members).flat_map(move |a| (0..members).map(move |b| (a, b))).filter(|(a, b)| a != b)
+}
+
+/// The statistics of the runs for one or more graphs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartitionReport {
+    /// Number of graphs with a hub.
+    pub with_hub: usize,
+    /// Number of times that an elected member requested a learner's history.
+    pub history_copies: usize,
+    /// The longest time to the first commit after connections were reset or members restarted, in milliseconds.
+    pub max_outage_ms: u64,
+    /// The longest time to the first commit after a silent partition, including `syncLimit`, in milliseconds.
+    pub max_silent_outage_ms: u64,
+}
+
+impl SimWorld<ConsensusModel> {
+    fn for_graph(graph: &ConnectivityGraph, seed: u64, planted_bug: Option<ConsensusBug>, trace: bool) -> Self {
+        let mut world = Self::new(ConsensusOptions {
+            voters: graph.members as i64,
+            observers: 0,
+            spares: 0,
+            reconfig_percent: 0,
+            faults_ms: ONSET_MS,
+            recovery_ms: 2 * INIT_LIMIT_MS,
+            planted_bug,
+            trace,
+            ..ConsensusOptions::for_seed(seed)
+        });
+        for config in world.members.iter_mut().map(|member| &mut member.config) {
+            let defaults = ZabConfig::new(config.server_id, config.ensemble.clone());
+            (config.tick_ms, config.finalize_ms) = (defaults.tick_ms, defaults.finalize_ms);
+            config.max_notification_ms = defaults.max_notification_ms;
+        }
+        world
+    }
+
+    /// Runs a healthy ensemble until the onset. Some members are cut off earlier, so that the logs differ.
+    fn diverge_logs(&mut self) -> Result<(), SimViolation> {
+        self.inject(SimFault::StartAll)?;
+        self.start_workload();
+        for at_ms in [ONSET_MS - 600, ONSET_MS - 300, ONSET_MS - 50] {
+            self.run_until(at_ms)?;
+            let member = self.rng.usize(..2 * self.members.len());
+            self.inject(SimFault::Isolate(member))?;
+        }
+        self.run_until(ONSET_MS)?;
+        self.inject(SimFault::Heal)
+    }
+
+    fn partition(&mut self, graph: &ConnectivityGraph, onset: PartitionOnset) -> Result<(), SimViolation> {
+        for (from, to) in pairs(graph.members) {
+            if !graph.election.contains(&(from, to)) {
+                self.network.block_votes(from, to);
+            }
+            if !graph.quorum.contains(&(from, to)) {
+                self.network.block_quorum_port(from, to, DialFailure::draw(&mut self.rng));
+            }
+        }
+        match onset {
+            PartitionOnset::Silent => {}
+            PartitionOnset::Reset => (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?,
+            PartitionOnset::Restart => {
+                self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?
+            }
+        }
+        self.run_until(ONSET_MS + STEP_MS)?;
+        // Half of the runs report the election connections that cannot work.
+        if self.rng.bool() {
+            for (at, peer) in pairs(graph.members).filter(|(a, b)| !graph.exchange_votes(*a, *b)) {
+                self.zab_input(at, ZabInput::ElectionLinkDown { peer: self.members[peer].id })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs until the next commit and returns its time, or `None` if there is none by `deadline_ms`.
+    fn run_until_commit(&mut self, deadline_ms: u64) -> Result<Option<u64>, SimViolation> {
+        let before = self.oracle.commits.txns().len();
+        while self.now_ms < deadline_ms {
+            self.run_until(self.now_ms + STEP_MS)?;
+            if self.oracle.commits.txns().len() > before {
+                return Ok(Some(self.now_ms));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the time from the onset to the first commit, or 0 if the graph has no hub.
+    fn run_partitioned(&mut self, graph: &ConnectivityGraph, onset: PartitionOnset) -> Result<u64, SimViolation> {
+        self.diverge_logs()?;
+        self.partition(graph, onset)?;
+        let first_commit_ms = self.run_until_commit(ONSET_MS + INIT_LIMIT_MS)?;
+        if !graph.has_hub() {
+            return Ok(0);
+        }
+        let Some(first_commit_ms) = first_commit_ms else {
+            return violated(self.now_ms, "a hub yields a leader", format!("{onset:?} onset of {graph:?}"));
+        };
+        self.run_until(ONSET_MS + INIT_LIMIT_MS)?;
+        let epochs = self.oracle.commits.epochs();
+        self.run_until(self.now_ms + INIT_LIMIT_MS / 2)?;
+        if self.run_until_commit(self.now_ms + 4 * STEP_MS)?.is_none() || self.oracle.commits.epochs() != epochs {
+            return violated(self.now_ms, "the leader is stable", format!("{onset:?} onset of {graph:?}"));
+        }
+        Ok(first_commit_ms - ONSET_MS)
+    }
+}
+
+/// The command-line entry point of the partition simulation. Each seed runs one graph with each kind of onset.
+#[derive(Debug)]
+pub struct PartitionSimulation;
+
+const ONSETS: [PartitionOnset; 3] = [PartitionOnset::Silent, PartitionOnset::Reset, PartitionOnset::Restart];
+
+impl Simulation for PartitionSimulation {
+    type Bug = ConsensusBug;
+    type Report = PartitionReport;
+    const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
+
+    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<PartitionReport, SimViolation> {
+        let graph = ConnectivityGraph::for_seed(seed);
+        let mut report = PartitionReport { with_hub: graph.has_hub().into(), ..PartitionReport::default() };
+        for onset in ONSETS {
+            let mut world = SimWorld::for_graph(&graph, seed, planted_bug, false);
+            let outage_ms = world.run_partitioned(&graph, onset)?;
+            report.history_copies += world.history_copies;
+            match onset {
+                PartitionOnset::Silent => report.max_silent_outage_ms = outage_ms,
+                _ => report.max_outage_ms = report.max_outage_ms.max(outage_ms),
+            }
+        }
+        Ok(report)
+    }
+
+    fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
+        let graph = ConnectivityGraph::for_seed(seed);
+        let failing = ONSETS.into_iter().find_map(|onset| {
+            let mut world = SimWorld::for_graph(&graph, seed, planted_bug, true);
+            world.run_partitioned(&graph, onset).is_err().then(|| world.into_trace())
+        });
+        failing.unwrap_or_default()
+    }
+
+    fn add(sum: &mut PartitionReport, report: &PartitionReport) {
+        sum.with_hub += report.with_hub;
+        sum.history_copies += report.history_copies;
+        sum.max_outage_ms = sum.max_outage_ms.max(report.max_outage_ms);
+        sum.max_silent_outage_ms = sum.max_silent_outage_ms.max(report.max_silent_outage_ms);
+    }
+
+    fn format_report(&self, sum: &PartitionReport) -> String {
+        let PartitionReport { with_hub, history_copies, max_outage_ms, max_silent_outage_ms } = sum;
+        format!(
+            "{with_hub} graphs with a hub, {history_copies} history copies, a leader within {max_outage_ms} ms, or \
+             {max_silent_outage_ms} ms after a silent partition"
+        )
+    }
+}

@@ -1,0 +1,133 @@
+//! Tests servers on small disks, and the limit on the total data size.
+
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::tmpfs::SmallTmpfs;
+use menagerie_integration::harness::{four_letter, offline, server::ServerProcess, wait};
+use menagerie_integration::{LONG_SESSION, TestResult};
+
+const DISK_MIB: u32 = 20;
+const ZNODE_BYTES: usize = 20_000;
+/// The number of writes that would fill the disk if nothing were purged.
+const WRITES_TO_FILL: i32 = 1_050;
+/// Time after which a write counts as blocked.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Regression test: the log filled the disk before the first snapshot was due, so nothing could be purged, and writes
+/// stopped forever.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_continue_on_a_small_disk() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
+    let mut server = start_on(&disk, &[])?;
+    let client = connect(&server).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 3 * WRITES_TO_FILL).await?;
+    assert!(four_letter::counter(&four_letter::send(server.port(), "mntr")?, "menagerie_low_space_purges")? >= 2);
+    server.kill()?;
+    server.start_again()?;
+    assert_eq!(connect(&server).await?.get_data("/node").await?.1.version, 3 * WRITES_TO_FILL);
+    Ok(())
+}
+
+/// The members' disks run low at the same time, and the leader's tree is often ahead of its log.
+#[tokio::test(flavor = "multi_thread")]
+async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
+    let disks = [SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?];
+    let [Some(one), Some(two), Some(three)] = &disks else { return Ok(()) };
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
+    for (member, disk) in ensemble.members().iter().zip([one, two, three]) {
+        std::os::unix::fs::symlink(disk.path(), member.version_dir())?;
+    }
+    start(&mut ensemble)?;
+    let client = ensemble.connect().await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 2 * WRITES_TO_FILL).await?;
+    ensemble.kill_members(&[1, 2, 3])?;
+    start(&mut ensemble)?;
+    ensemble.wait_until_consistent()?;
+    assert_eq!(ensemble.connect().await?.get_data("/node").await?.1.version, 2 * WRITES_TO_FILL);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
+    let mut server = start_on(&disk, &[("autopurge.purgeInterval", "0")])?;
+    let client = connect(&server).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    let writer = tokio::spawn(async move { write(&client, 2 * WRITES_TO_FILL).await.is_ok() });
+    assert!(
+        wait::until(3 * WRITE_TIMEOUT, || server.log().contains("the disk is almost full")),
+        "{}",
+        server.log_tail()
+    );
+    let applied = four_letter::ServerHealth::parse(&four_letter::send(server.port(), "srvr")?).ok_or("no zxid")?.zxid;
+    writer.abort();
+    server.kill()?;
+    assert!(offline::files(disk.path(), "log.")?[0].ends_with("log.1"));
+
+    let config = std::fs::read_to_string(server.config_path())?;
+    std::fs::write(server.config_path(), config.replace("purgeInterval=0", "purgeInterval=24"))?;
+    server.start_again()?;
+    let client = connect(&server).await?;
+    assert!(client.get_data("/node").await?.1.mzxid >= applied);
+    write(&client, 100).await?;
+    assert_eq!(server.log().matches("disk space is low, but purging is off").count(), 1, "{}", server.log_tail());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_size_limit_refuses_growth_through_any_member() -> TestResult {
+    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("dataSizeLimitInKb", "100");
+    let mut ensemble = builder.start()?;
+    let (leader, follower) = (ensemble.wait_for_leader()?, ensemble.follower()?);
+    let client = ensemble.connect_to(&[follower]).await?;
+    let create =
+        |client: &Client, index| client.create(&format!("/{index}"), vec![1; ZNODE_BYTES], CreateMode::Persistent);
+    let pipelined: Vec<_> = (0..20).map(|index| create(&client, index)).collect();
+    for (index, call) in pipelined.into_iter().enumerate() {
+        assert_eq!(call.await.err().and_then(|error| error.code()), (index >= 5).then_some(ErrorCode::QuotaExceeded));
+    }
+    let metric = |name| ensemble.member(leader).metric(name);
+    assert_eq!(metric("menagerie_data_size_limit_refusals")?.as_deref(), Some("15"));
+    assert_eq!(metric("menagerie_data_size_limit_bytes")?.as_deref(), Some("102400"));
+    let other = ensemble.connect().await?;
+    other.set_data("/0", "smaller", Version::Any).await?;
+    other.delete("/1", Version::Any).await?;
+    create(&other, 5).await?;
+    create(&other, 6).await?;
+    ensemble.wait_until_consistent()?;
+    Ok(())
+}
+
+fn start_on(disk: &SmallTmpfs, settings: &[(&str, &str)]) -> TestResult<ServerProcess> {
+    let data_dir = disk.path().display().to_string();
+    let settings = [&[("dataDir", data_dir.as_str())][..], settings].concat();
+    Ok(ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?)
+}
+
+fn start(ensemble: &mut ProcessEnsemble) -> TestResult {
+    ensemble.start_all()?;
+    Ok(ensemble.wait_until_all_serve().map(drop)?)
+}
+
+async fn connect(server: &ServerProcess) -> TestResult<Client> {
+    let connect = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect();
+    Ok(tokio::time::timeout(WRITE_TIMEOUT, connect).await.map_err(|_| "the server opens no session")??)
+}
+
+/// Sets `/node` `count` times, ten writes at a time.
+async fn write(client: &Client, count: i32) -> TestResult {
+    for done in (0..count).step_by(10) {
+        let calls: Vec<_> = (0..10).map(|_| client.set_data("/node", vec![1; ZNODE_BYTES], Version::Any)).collect();
+        for call in calls {
+            let written = tokio::time::timeout(WRITE_TIMEOUT, call).await;
+            written.map_err(|_| format!("writes stopped after {done}"))??;
+        }
+    }
+    Ok(())
+}

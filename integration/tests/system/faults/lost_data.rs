@@ -1,0 +1,356 @@
+//! Tests members that have lost acknowledged writes. Such a member does not vote, repairs itself from the leader, and
+//! says why if there is no safe quorum. A standalone server refuses to start.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::{CreateMode, Zxid};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::{http, offline, requirement};
+
+use super::damaged_members::{BEYOND_DIFF_WINDOW, connect, count, create_znodes, written_len};
+
+/// The number of znodes created in each epoch.
+const BATCH: usize = 20;
+/// The text by which a member reports that member 1 has no vote.
+const NO_VOTE: &str = "members [1] may have lost acknowledged writes";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_its_oldest_log_heals() -> TestResult {
+    check_heals(|files| Ok(fs::remove_file(&files.logs[0])?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_a_middle_log_heals() -> TestResult {
+    check_heals(|files| Ok(fs::remove_file(&files.logs[1])?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_its_newest_log_heals() -> TestResult {
+    check_heals(|files| Ok(fs::remove_file(files.newest_log())?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_an_empty_log_directory_heals() -> TestResult {
+    check_heals(|files| Ok(fs::remove_dir_all(&files.log_dir)?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_an_empty_data_directory_heals() -> TestResult {
+    check_heals(|files| Ok(fs::remove_dir_all(&files.snap_dir)?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_any_file_heals() -> TestResult {
+    check_heals(|files| Ok([&files.snap_dir, &files.log_dir].into_iter().try_for_each(fs::remove_dir_all)?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_its_epoch_files_heals() -> TestResult {
+    let names = ["acceptedEpoch", "currentEpoch"];
+    check_heals(|files| Ok(names.iter().try_for_each(|name| fs::remove_file(files.snap_dir.join(name)))?)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_damaged_snapshot_heals() -> TestResult {
+    check_heals(|files| files.snapshots.iter().try_for_each(|path| edit(path, |bytes, end| bytes[end / 2] ^= 4))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_lost_tail_heals() -> TestResult {
+    check_heals(|files| edit(files.newest_log(), |bytes, end| bytes[end / 2..].fill(0))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_zeroed_block_heals() -> TestResult {
+    check_heals(|files| edit(files.newest_log(), |bytes, _| bytes[4096..8192].fill(0))).await
+}
+
+/// The watermarks are removed too, as if a power failure had kept them from reaching the disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_flipped_bit_in_its_last_record_heals() -> TestResult {
+    check_heals(|files| {
+        let _ = fs::remove_file(files.snap_dir.join("watermarks"));
+        edit(files.newest_log(), |bytes, end| bytes[end - 20] ^= 1)
+    })
+    .await
+}
+
+/// Damages member 1 while member 2 lags and member 3, which has the only other copy of the last writes, is down.
+async fn check_heals(damage: impl FnOnce(&MemberFiles) -> TestResult) -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?).await?;
+    damage(&MemberFiles::of(&ensemble, 1)?)?;
+    let damaged = MemberFiles::of(&ensemble, 1)?;
+    // The snapshot of the empty tree alone is not worth keeping.
+    let snapshots = damaged.snapshots.iter().filter(|path| !path.ends_with("snapshot.0") || !damaged.logs.is_empty());
+    let contents = snapshots.chain(&damaged.logs).map(fs::read).collect::<Result<Vec<_>, _>>()?;
+    ensemble.start_members(&[1, 2])?;
+    wait_for_no_vote(&mut ensemble)?;
+    ensemble.rejoin(3)?;
+    ensemble.wait_until_consistent()?;
+    assert_eq!(count(&client).await?, 4 * BATCH);
+    let (kept, log) = (damaged.kept_files()?, ensemble.member(1).log());
+    for bytes in contents {
+        let path = kept.iter().find(|path| fs::read(path).is_ok_and(|kept| kept == bytes)).ok_or("a file is gone")?;
+        assert!(log.contains(&path.with_file_name("").components().as_path().display().to_string()), "{log}");
+    }
+    // The repair is durable, and the member votes again.
+    ensemble.kill_members(&[1, 3])?;
+    ensemble.rejoin(1)?;
+    assert_eq!(count(&client).await?, 4 * BATCH);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() -> TestResult {
+    let (builder, [admin, ..]) = http::three_members()?;
+    let (mut ensemble, client) = lagging_ensemble(builder).await?;
+    drop(client);
+    fs::remove_dir_all(MemberFiles::of(&ensemble, 1)?.log_dir)?;
+    ensemble.start_members(&[1, 2])?;
+    wait_for_no_vote(&mut ensemble)?;
+    ensemble.wait("the reason was not logged", |it| it.member(2).log().contains("no safe quorum").then_some(()))?;
+    let status = offline::run(&["status"], &[&ensemble.member(1).config_path()])?;
+    let ready = admin.get("/readyz")?;
+    assert_eq!((status.code, ready.status, ensemble.leader()), (1, 503, None));
+    for text in [status.stderr, ready.text()] {
+        for part in ["had been written", NO_VOTE, "members [3] do not respond", "menagerie accept-loss"] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+    let refused = offline::run(&["accept-loss"], &[&ensemble.member(2).config_path()])?;
+    assert!(refused.code == 1 && refused.stderr.contains("no loss is recorded"), "{refused:?}");
+    let refused = offline::run(&["accept-loss"], &[&ensemble.member(1).config_path()])?;
+    assert!(refused.code == 1 && refused.stderr.contains("--empty"), "{refused:?}");
+    let accepted = offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?;
+    assert_eq!(accepted.code, 0, "{accepted:?}");
+    assert_eq!(ensemble.wait_until_all_serve()?, 2);
+    let client = ensemble.connect_to(&[1, 2]).await?;
+    create_znodes(&client, 1).await?;
+    ensemble.rejoin(3)?;
+    ensemble.wait_until_consistent()?;
+    assert_eq!(count(&client).await?, 3 * BATCH + 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ensemble_recovers_once_its_log_directories_are_back() -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?).await?;
+    let dirs = [1, 2, 3].map(|id| ensemble.member(id).home().join("logs/version-2"));
+    dirs.iter().try_for_each(|dir| fs::rename(dir, dir.with_extension("unmounted")))?;
+    ensemble.start_all()?;
+    let is_down = |it: &ProcessEnsemble| srvr(it, 2).contains("members [1, 2, 3] may have lost");
+    ensemble.wait("no loss was reported", |it| (is_down(it) || it.leader().is_some()).then_some(()))?;
+    assert_eq!(ensemble.leader(), None);
+    ensemble.kill_members(&[1, 2, 3])?;
+    dirs.iter().try_for_each(|dir| fs::rename(dir.with_extension("unmounted"), dir))?;
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    assert_eq!(count(&client).await?, 4 * BATCH);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn torn_writes_on_all_members_need_no_operator() -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?).await?;
+    for id in [1, 2, 3] {
+        // Append the start of a record, as a power failure during the next write would leave it.
+        let torn = 16..16 + 15 * usize::try_from(id)?;
+        edit(MemberFiles::of(&ensemble, id)?.newest_log(), |bytes, end| bytes.copy_within(torn, end))?;
+    }
+    ensemble.start_members(&[1, 2])?;
+    ensemble.wait_until_all_serve()?;
+    assert_eq!(count(&client).await?, 4 * BATCH);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_first_starts_late_joins_and_votes() -> TestResult {
+    let mut ensemble = three()?.prepare()?;
+    ensemble.start_members(&[1, 2])?;
+    ensemble.wait_until_all_serve()?;
+    let client = connect(&ensemble).await?;
+    create_znodes(&client, BATCH).await?;
+    ensemble.rejoin(3)?;
+    ensemble.kill_members(&[2])?;
+    create_znodes(&client, BATCH).await?;
+    assert_eq!(MemberFiles::of(&ensemble, 3)?.kept_files()?, [] as [PathBuf; 0]);
+    Ok(())
+}
+
+/// Regression test: the leader sent a DIFF without the transactions of a deleted log, because zxids show no gap between
+/// two epochs.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_without_an_old_log_sends_no_incomplete_history() -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?.set("snapshotSizeFactor", "100")).await?;
+    ensemble.start_members(&[1, 3])?;
+    create_znodes(&client, BEYOND_DIFF_WINDOW).await?;
+    for id in [1, 3] {
+        let logs = MemberFiles::of(&ensemble, id)?.logs;
+        fs::remove_file(&logs[logs.len() - 2])?;
+    }
+    ensemble.rejoin(2)?;
+    assert_eq!(count(&ensemble.connect_to(&[2]).await?).await?, 4 * BATCH + BEYOND_DIFF_WINDOW);
+    Ok(())
+}
+
+/// The damage is found while the member runs, when the leader asks it to truncate an uncommitted write.
+#[tokio::test(flavor = "multi_thread")]
+async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
+    let mut ensemble = three()?.start()?;
+    let leader = ensemble.wait_for_leader()?;
+    let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
+    let client = ensemble.connect_to(&[leader]).await?;
+    client.create("/all", "", CreateMode::Persistent).await?;
+    create_znodes(&client, BATCH).await?;
+    ensemble.wait_until_consistent()?;
+    let files = MemberFiles::of(&ensemble, leader)?;
+    let committed_len = written_len(files.newest_log())?;
+    others.iter().try_for_each(|id| ensemble.member(*id).pause())?;
+    let _uncommitted = client.create("/all/uncommitted", "", CreateMode::Persistent);
+    ensemble.wait("nothing was logged", |_| (written_len(files.newest_log()).ok()? > committed_len).then_some(()))?;
+    ensemble.kill_members(&[1, 2, 3])?;
+    ensemble.start_members(&others)?;
+    ensemble.wait_until_all_serve()?;
+    ensemble.kill_members(&others)?;
+    ensemble.member_mut(leader).start()?;
+    ensemble.wait("the member did not start", |it| srvr(it, leader).contains("not currently").then_some(()))?;
+    files.snapshots.iter().try_for_each(fs::remove_file)?;
+    ensemble.start_members(&others)?;
+    ensemble.wait_until_all_serve()?;
+    assert!(ensemble.member(leader).log().contains("files are damaged; restarting"), "{}", ensemble.log_tails());
+    assert_eq!(count(&ensemble.connect_to(&[leader]).await?).await?, BATCH);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_server_refuses_to_start_until_the_loss_is_accepted() -> TestResult {
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let client = Client::connect(server.connect_string()).await?;
+    client.create("/all", "", CreateMode::Persistent).await?;
+    for _ in 0..3 {
+        create_znodes(&client, BATCH).await?;
+        server.kill()?;
+        server.start_again()?;
+    }
+    let seen = client.exists("/all").await?.ok_or("no /all")?.pzxid;
+    server.kill()?;
+    fs::remove_file(&offline::files(&server.data_dir(), "log.")?[1])?;
+    let refused = server.start_again().err().ok_or("the server started with a gap in its log")?.to_string();
+    assert!(refused.contains("missing the transactions between") && refused.contains("accept-loss"), "{refused}");
+    assert_eq!(offline::run(&["accept-loss"], &[&server.config_path()])?.code, 0);
+    server.start_again()?;
+    assert_eq!(count(&client).await?, BATCH);
+    let created = client.create("/new", "", CreateMode::Persistent).await?;
+    assert!(created.stat.czxid > seen, "zxids must not repeat");
+    Ok(())
+}
+
+/// Regression test: recovery never fsynced the log that it had read, which `kill -9` may leave only in the page cache.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_fsyncs_the_log_and_its_directory() -> TestResult {
+    if !Command::new("strace").arg("true").output().is_ok_and(|output| output.status.success()) {
+        return Ok(requirement::skip_or_fail("strace", "strace is not installed or not permitted")?);
+    }
+    let mut server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    Client::connect(server.connect_string()).await?.create("/a", "", CreateMode::Persistent).await?;
+    server.kill()?;
+    // A member recovers and then exits, because its quorum port has an address that this machine does not have.
+    let members = "initLimit=5\nsyncLimit=5\nserver.1=192.0.2.1:1:2\nserver.2=127.0.0.1:3:4\n";
+    fs::write(server.config_path(), fs::read_to_string(server.config_path())? + members)?;
+    fs::write(server.data_dir().join("myid"), "1")?;
+    let serve = server.software().server_command(&server.config_path());
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-y", "-e", "trace=fsync,fdatasync"]).arg(serve.get_program()).args(serve.get_args());
+    let trace = String::from_utf8(strace.output()?.stderr)?;
+    assert!(trace.contains("version-2/log.1>") && trace.contains("version-2>"), "{trace}");
+    Ok(())
+}
+
+fn three() -> TestResult<ProcessEnsembleBuilder> {
+    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?)
+}
+
+/// Returns a stopped ensemble with one log for each of four epochs, of which member 2 lacks the last.
+async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(ProcessEnsemble, Client)> {
+    let mut ensemble = builder.set("preAllocSize", "64").prepare()?;
+    for member in ensemble.members() {
+        member.set(&[("dataLogDir".to_owned(), member.home().join("logs").display().to_string())])?;
+    }
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    let client = connect(&ensemble).await?;
+    for next in [&[1, 2, 3][..], &[1, 2, 3], &[1, 3], &[]] {
+        create_znodes(&client, BATCH).await?;
+        let last = ensemble.wait_until_in_sync()?;
+        // A follower applies committed transactions before its own log has them.
+        let is_logged = |it: &ProcessEnsemble, id| MemberFiles::of(it, id).is_ok_and(|files| files.has_logged(last));
+        ensemble.wait("not logged", |it| it.running().all(|member| is_logged(it, member.spec().id)).then_some(()))?;
+        ensemble.kill_members(&[1, 2, 3])?;
+        if !next.is_empty() {
+            ensemble.start_members(next)?;
+            ensemble.wait_until_all_serve()?;
+        }
+    }
+    Ok((ensemble, client))
+}
+
+/// Waits until member 2 reports that member 1 has no vote. Fails if they elect a leader instead.
+fn wait_for_no_vote(ensemble: &mut ProcessEnsemble) -> TestResult {
+    let is_decided = |it: &ProcessEnsemble| srvr(it, 2).contains(NO_VOTE) || it.leader().is_some();
+    ensemble.wait("no loss was reported", |it| is_decided(it).then_some(()))?;
+    assert_eq!(ensemble.leader(), None, "the damaged member voted");
+    Ok(())
+}
+
+fn srvr(ensemble: &ProcessEnsemble, id: i64) -> String {
+    ensemble.member(id).four_letter_word("srvr").unwrap_or_default()
+}
+
+/// Rewrites a file. `change` also receives the length without the zero padding.
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>, usize)) -> TestResult {
+    let mut bytes = fs::read(path)?;
+    change(&mut bytes, usize::try_from(written_len(path)?)?);
+    Ok(fs::write(path, bytes)?)
+}
+
+/// The directories of a member, and its snapshots and logs, oldest first.
+struct MemberFiles {
+    snap_dir: PathBuf,
+    log_dir: PathBuf,
+    snapshots: Vec<PathBuf>,
+    logs: Vec<PathBuf>,
+}
+
+impl MemberFiles {
+    fn of(ensemble: &ProcessEnsemble, id: i64) -> TestResult<Self> {
+        let member = ensemble.member(id);
+        let log_home = Some(member.home().join("logs")).filter(|dir| dir.exists()).unwrap_or_else(|| member.data_dir());
+        let (snap_dir, log_dir) = (member.version_dir(), log_home.join("version-2"));
+        [&snap_dir, &log_dir].into_iter().try_for_each(fs::create_dir_all)?;
+        let (snapshots, logs) = (offline::files(&member.data_dir(), "snapshot.")?, offline::files(&log_home, "log.")?);
+        Ok(MemberFiles { snap_dir, log_dir, snapshots, logs })
+    }
+
+    fn newest_log(&self) -> &Path {
+        self.logs.last().unwrap_or(&self.log_dir)
+    }
+
+    fn has_logged(&self, zxid: Zxid) -> bool {
+        fs::read(self.newest_log()).is_ok_and(|bytes| bytes.windows(8).any(|eight| eight == zxid.0.to_be_bytes()))
+    }
+
+    /// Returns the files in the subdirectories of both directories.
+    fn kept_files(&self) -> TestResult<Vec<PathBuf>> {
+        let mut kept = Vec::new();
+        for entry in fs::read_dir(&self.snap_dir)?.chain(fs::read_dir(&self.log_dir)?) {
+            kept.extend(fs::read_dir(entry?.path()).into_iter().flatten().flatten().map(|file| file.path()));
+        }
+        Ok(kept)
+    }
+}

@@ -1,0 +1,134 @@
+//! Damages the files of a running server. Scrubbing must repair them from memory, so that a restart loses nothing. Most
+//! tests use a standalone server, which has no peer to recover from.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::writer::WriterGroup;
+use menagerie_integration::harness::{offline, wait};
+
+/// Time allowed for a pass and a repair of a few kilobytes.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
+const ZNODES: usize = 20;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flipped_bit_in_the_open_log_is_repaired() -> TestResult {
+    let mut ensemble = start(1).await?;
+    let log = files(&ensemble, "log.")?.pop().ok_or("no log")?;
+    flip_bit(&log, 200)?;
+    restart_after_repair(&mut ensemble, 1).await?;
+    assert!(is_moved_aside(&ensemble, &log)? && !log.exists());
+    Ok(())
+}
+
+/// The server is idle, so the second new snapshot gets the name of the damaged one.
+#[tokio::test(flavor = "multi_thread")]
+async fn flipped_bit_in_the_only_snapshot_is_repaired() -> TestResult {
+    let mut ensemble = start(1).await?;
+    let first = files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?;
+    flip_bit(&first, 40)?;
+    let _ = wait::until(REPAIR_TIMEOUT, || metric(&ensemble, "repairs") == 1);
+    let second = files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?;
+    flip_bit(&second, 41)?;
+    restart_after_repair(&mut ensemble, 2).await?;
+    assert!(is_moved_aside(&ensemble, &first)? && is_moved_aside(&ensemble, &second)?);
+    Ok(())
+}
+
+/// The next log file starts a new epoch, so the remaining zxids show no gap.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_log_of_an_earlier_epoch_is_repaired_without_a_leader_snapshot() -> TestResult {
+    let mut ensemble = start(3).await?;
+    for id in ensemble.ids() {
+        ensemble.member_mut(id).terminate()?;
+    }
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    ensemble.connect_to(&[1]).await?.close().await?;
+    fs::remove_file(files(&ensemble, "log.")?.first().ok_or("no log")?)?;
+    let before = ensemble.member(1).log().len();
+    restart_after_repair(&mut ensemble, 1).await?;
+    assert!(!ensemble.member(1).log()[before..].contains("receiving the leader's snapshot"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult {
+    let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
+    let mut ensemble = launch(builder(1)?.set_all(&settings))?;
+    let mut writers = WriterGroup::connect(&ensemble.connect_string(), 1).await?;
+    writers.start_round().await?;
+    ensemble.wait("too few passes and snapshots", |ensemble| {
+        let snapshots = ensemble.member(1).log().matches("snapshot written").count();
+        (metric(ensemble, "passes") >= 30 && snapshots >= 20).then_some(())
+    })?;
+    writers.stop().await?;
+    assert_eq!(metric(&ensemble, "damage_found"), 0, "{}", ensemble.log_tails());
+    Ok(())
+}
+
+fn builder(members: usize) -> TestResult<ProcessEnsembleBuilder> {
+    let builder = ProcessEnsembleBuilder::new(&vec![ServerSoftware::menagerie()?; members])?;
+    Ok(builder.set("scrub.interval", "50ms").set("preAllocSize", "64"))
+}
+
+fn launch(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
+    let mut ensemble = builder.prepare()?;
+    ensemble.start_all()?;
+    wait_until_serving(&mut ensemble)?;
+    Ok(ensemble)
+}
+
+fn wait_until_serving(ensemble: &mut ProcessEnsemble) -> std::io::Result<()> {
+    ensemble.wait("not all servers serve", |ensemble| ensemble.running().all(|it| it.health().is_some()).then_some(()))
+}
+
+async fn start(members: usize) -> TestResult<ProcessEnsemble> {
+    let ensemble = launch(builder(members)?)?;
+    let client = ensemble.connect_to(&[1]).await?;
+    for n in 0..ZNODES {
+        client.create(&format!("/n{n}"), "data", CreateMode::Persistent).await?;
+    }
+    client.close().await?;
+    Ok(ensemble)
+}
+
+/// Waits for server 1 to finish `repairs` repairs, kills and restarts it, and checks that it has all znodes.
+async fn restart_after_repair(ensemble: &mut ProcessEnsemble, repairs: u64) -> TestResult {
+    let is_repaired = wait::until(REPAIR_TIMEOUT, || metric(ensemble, "repairs") == repairs);
+    ensemble.member_mut(1).kill9()?;
+    ensemble.member_mut(1).start()?;
+    wait_until_serving(ensemble)?;
+    let client = ensemble.connect_to(&[1]).await?;
+    assert_eq!(client.get_children("/").await?.len(), ZNODES + 1);
+    assert!(is_repaired, "{}", ensemble.log_tails());
+    Ok(client.close().await?)
+}
+
+/// Returns `zk_menagerie_scrub_NAME` of server 1, or 0 if it is not reported.
+fn metric(ensemble: &ProcessEnsemble, name: &str) -> u64 {
+    let value = ensemble.member(1).metric(&format!("menagerie_scrub_{name}")).ok().flatten();
+    value.and_then(|value| value.parse().ok()).unwrap_or(0)
+}
+
+fn files(ensemble: &ProcessEnsemble, prefix: &str) -> std::io::Result<Vec<PathBuf>> {
+    offline::files(&ensemble.member(1).data_dir(), prefix)
+}
+
+/// Returns whether a subdirectory of server 1's `version-2` has a file with the name of `file`.
+fn is_moved_aside(ensemble: &ProcessEnsemble, file: &Path) -> TestResult<bool> {
+    let name = file.file_name().ok_or("no file name")?;
+    Ok(fs::read_dir(ensemble.member(1).version_dir())?.flatten().any(|entry| entry.path().join(name).exists()))
+}
+
+fn flip_bit(path: &Path, offset: u64) -> TestResult {
+    let (file, mut byte) = (File::options().read(true).write(true).open(path)?, [0]);
+    file.read_exact_at(&mut byte, offset)?;
+    Ok(file.write_all_at(&[byte[0] ^ 0x10], offset)?)
+}

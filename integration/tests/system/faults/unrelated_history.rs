@@ -1,0 +1,235 @@
+//! Tests that a member refuses a leader with an unrelated or older history, and that a sync destroys no files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::offline;
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::{LONG_SESSION, TestResult};
+
+const REFUSAL: &str = "refusing a leader with an unrelated or older history";
+/// The number of znodes in the history that must survive.
+const ZNODES: usize = 50;
+/// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
+const BEYOND_DIFF_WINDOW: usize = 600;
+
+/// Regression test: the two new members elected a leader, and the old server silently deleted its log. Then follows the
+/// book's procedure for going from standalone to an ensemble.
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_server_refuses_two_empty_members_until_they_have_its_data() -> TestResult {
+    let mut ensemble = three()?.prepare()?;
+    run_standalone(ensemble.member(1)).await?;
+    start_unrelated(&mut ensemble, 0).await?;
+    assert_refuses(&mut ensemble)?;
+    assert_copy_repairs(&mut ensemble).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_server_refuses_the_snapshot_of_a_busy_new_ensemble() -> TestResult {
+    let mut ensemble = three()?.prepare()?;
+    run_standalone(ensemble.member(1)).await?;
+    start_unrelated(&mut ensemble, BEYOND_DIFF_WINDOW).await?;
+    assert_refuses(&mut ensemble)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_server_refuses_an_empty_zookeeper_leader() -> TestResult {
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let mut ensemble = pair.builder("oot")?.prepare()?;
+    run_standalone(ensemble.member(1)).await?;
+    assert_eq!(start_unrelated(&mut ensemble, 1).await?, 3);
+    assert_refuses(&mut ensemble)
+}
+
+/// The new ensemble reuses the old one's zxids. It has no transactions, fewer than the old one, or more. In the last
+/// case the leader finds the member's zxid in its log on disk. A member that is pointed at another ensemble is in the
+/// same situation.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_refuses_two_wiped_members_whatever_their_zxid() -> TestResult {
+    let mut ensemble = three()?.set("snapshotSizeFactor", "100000").start()?;
+    create_znodes(&ensemble.connect().await?).await?;
+    ensemble.wait_until_in_sync()?;
+    ensemble.member_mut(1).terminate()?;
+    for writes in [0, 10, 2 * ZNODES, BEYOND_DIFF_WINDOW] {
+        ensemble.kill_members(&[1, 2, 3])?;
+        [2, 3].into_iter().try_for_each(|id| ensemble.member(id).wipe())?;
+        start_unrelated(&mut ensemble, writes).await?;
+        assert_refuses(&mut ensemble).map_err(|error| format!("after {writes} writes: {error}"))?;
+    }
+    assert_copy_repairs(&mut ensemble).await
+}
+
+/// The other members were rolled back to an earlier copy of the same history, and have moved on to a later epoch.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_refuses_a_leader_that_was_rolled_back() -> TestResult {
+    let (mut ensemble, old) = (three()?.start()?, tempfile::tempdir()?);
+    write(&ensemble.connect().await?, 1).await?;
+    ensemble.wait_until_in_sync()?;
+    ensemble.kill_members(&[1, 2, 3])?;
+    copy(&ensemble.member(1).version_dir(), old.path())?;
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    create_znodes(&ensemble.connect().await?).await?;
+    ensemble.wait_until_in_sync()?;
+    ensemble.member_mut(1).terminate()?;
+    ensemble.kill_members(&[2, 3])?;
+    for id in [2, 3] {
+        ensemble.member(id).wipe()?;
+        copy(&old.path().join("version-2"), &ensemble.member(id).data_dir())?;
+        fs::write(ensemble.member(id).version_dir().join("acceptedEpoch"), "7")?;
+    }
+    start_unrelated(&mut ensemble, BEYOND_DIFF_WINDOW).await?;
+    assert_refuses(&mut ensemble)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_sync_moves_the_old_files_aside_and_keeps_only_superseded_ones_briefly() -> TestResult {
+    let mut ensemble = three()?.set("forceSnapshotSync", "true").start()?;
+    let (id, leader) = (ensemble.follower()?, ensemble.wait_for_leader()?);
+    let client = ensemble.connect_to(&[leader]).await?;
+    let version_dir = ensemble.member(id).version_dir();
+    for round in 0..4 {
+        write(&client, 10).await?;
+        ensemble.wait_until_in_sync()?;
+        ensemble.member_mut(id).terminate()?;
+        let logs = read_logs(&version_dir)?;
+        // Without this file, as after ZooKeeper, the member cannot know whether the leader supersedes its log.
+        let is_permanent = round == 0;
+        if is_permanent {
+            let _ = fs::remove_file(version_dir.join("committedZxid"));
+        }
+        let before = ensemble.member(id).log().len();
+        ensemble.rejoin(id)?;
+        let log = ensemble.member(id).log();
+        let warning = log[before..].lines().find(|line| line.contains("WARN") && line.contains("moved data aside"));
+        let named = warning.and_then(|line| line.split_once("directory=")?.1.split(' ').next());
+        let aside = Path::new(named.ok_or("no warning names a directory")?);
+        assert_eq!(aside.ends_with("replaced.latest"), !is_permanent, "{warning:?}");
+        assert_eq!(read_logs(aside)?, logs);
+    }
+    let directories = fs::read_dir(&version_dir)?.flatten().filter(|entry| entry.path().is_dir());
+    assert_eq!(directories.count(), 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_proposal_is_moved_aside() -> TestResult {
+    let mut ensemble = three()?.set("syncLimit", "100").start()?;
+    let ids = ensemble.ids_with_leader_last()?;
+    let client = ensemble.connect_to(&ids[2..]).await?;
+    let version_dir = ensemble.member(ids[2]).version_dir();
+    let has_proposal = |dir: &Path| {
+        read_logs(dir).unwrap_or_default().iter().any(|(_, log)| log.windows(12).any(|text| text == b"/uncommitted"))
+    };
+    ids[..2].iter().try_for_each(|id| ensemble.member(*id).pause())?;
+    let _lost = client.create("/uncommitted", "", CreateMode::Persistent);
+    ensemble.wait("the leader did not log the proposal", |_| has_proposal(&version_dir).then_some(()))?;
+    ensemble.kill_members(&ids)?;
+    ensemble.start_members(&ids[..2])?;
+    ensemble.wait_until_all_serve()?;
+    ensemble.rejoin(ids[2])?;
+    let aside: Vec<PathBuf> = fs::read_dir(&version_dir)?.flatten().map(|entry| entry.path()).collect();
+    let aside = aside.iter().find(|dir| has_proposal(dir)).ok_or("the proposal was destroyed")?;
+    assert!(!has_proposal(&version_dir) && ensemble.member(ids[2]).log().contains(&aside.display().to_string()));
+    assert!(offline::run(&["log", "dump"], &[aside])?.stdout.contains("/uncommitted"));
+    Ok(())
+}
+
+fn three() -> TestResult<ProcessEnsembleBuilder> {
+    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("preAllocSize", "64"))
+}
+
+/// Fills the member's data directory by running a standalone server on it.
+async fn run_standalone(member: &MemberProcess) -> TestResult {
+    let data_dir = member.data_dir().display().to_string();
+    let settings = [("dataDir", data_dir.as_str()), ("preAllocSize", "64")];
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    create_znodes(&Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?)
+        .await?;
+    Ok(server.kill()?)
+}
+
+/// Starts members 2 and 3, commits about `writes` transactions on them, and returns their leader.
+async fn start_unrelated(ensemble: &mut ProcessEnsemble, writes: usize) -> TestResult<i64> {
+    ensemble.start_members(&[2, 3])?;
+    let leader = ensemble.wait_until_all_serve()?;
+    if writes > 0 {
+        write(&ensemble.connect_to(&[2, 3]).await?, writes).await?;
+    }
+    Ok(leader)
+}
+
+/// Starts member 1, and checks that it refuses the leader without changing its log or disturbing the others.
+fn assert_refuses(ensemble: &mut ProcessEnsemble) -> TestResult {
+    let (logs, before) = (read_logs(&ensemble.member(1).version_dir())?, ensemble.member(1).log().len());
+    ensemble.member_mut(1).start()?;
+    let refused = ensemble.wait("member 1 neither refuses nor serves", |ensemble| {
+        let refused = ensemble.member(1).log()[before..].contains(REFUSAL);
+        (refused || ensemble.member(1).health().is_some()).then_some(refused)
+    })?;
+    if !refused || read_logs(&ensemble.member(1).version_dir())? != logs {
+        return Err(format!("member 1 joined the other history\n{}", ensemble.member(1).log_tail(12)).into());
+    }
+    ensemble.wait_until_serving(2)?;
+    assert_eq!(ensemble.member(1).health(), None);
+    let status = offline::run(&["status"], &[&ensemble.member(1).config_path()])?;
+    assert!(status.stderr.contains("refuses the leader"), "{status:?}");
+    Ok(())
+}
+
+/// Gives every member a copy of member 1's data, and checks that all of them serve it.
+async fn assert_copy_repairs(ensemble: &mut ProcessEnsemble) -> TestResult {
+    ensemble.kill_members(&[1, 2, 3])?;
+    for id in [2, 3] {
+        ensemble.member(id).wipe()?;
+        copy(&ensemble.member(1).version_dir(), &ensemble.member(id).data_dir())?;
+    }
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    for id in ensemble.ids() {
+        let client = ensemble.connect_to(&[id]).await?;
+        assert_eq!(client.get_children("/old").await?.len(), ZNODES);
+        write(&client, 1).await?;
+    }
+    Ok(ensemble.wait_until_consistent().map(drop)?)
+}
+
+async fn create_znodes(client: &Client) -> TestResult {
+    client.create("/old", "", CreateMode::Persistent).await?;
+    for _ in 0..ZNODES {
+        client.create("/old/n-", "", CreateMode::PersistentSequential).await?;
+    }
+    Ok(())
+}
+
+/// Creates `/new` if necessary, and sets it `count` times.
+async fn write(client: &Client, count: usize) -> TestResult {
+    if client.exists("/new").await?.is_none() {
+        client.create("/new", "", CreateMode::Persistent).await?;
+    }
+    let calls: Vec<_> = (0..count).map(|_| client.set_data("/new", "", Version::Any)).collect();
+    for call in calls {
+        call.await?;
+    }
+    Ok(())
+}
+
+/// Returns the names and contents of the logs in `dir`.
+fn read_logs(dir: &Path) -> std::io::Result<Vec<(String, Vec<u8>)>> {
+    let names = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let logs = names.filter(|name| name.starts_with("log.")).map(|name| Ok((name.clone(), fs::read(dir.join(name))?)));
+    let mut logs = logs.collect::<std::io::Result<Vec<_>>>()?;
+    logs.sort();
+    Ok(logs)
+}
+
+fn copy(dir: &Path, into: &Path) -> TestResult {
+    let status = Command::new("cp").arg("-a").args([dir, into]).status()?;
+    if status.success() { Ok(()) } else { Err(format!("cp: {status}").into()) }
+}
