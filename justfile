@@ -59,7 +59,7 @@ scenarios rounds="50":
 kerberos:
     MENAGERIE_REQUIRE=kerberos MENAGERIE_WITH_KERBEROS=${MENAGERIE:-$(integration/kerberos/build)} {{system_tests}} kerberos::
 
-# Test the image, the Compose file, the Debian package and the Kubernetes manifests
+# Test the image, the Compose file, the Debian package, the Kubernetes manifests and the operating chapters
 [group('test')]
 packaging *parts:
     core/packaging/test "$@"

@@ -65,7 +65,14 @@ impl LoopbackHosts {
         for step in self.localize(block).split("admin> ").skip(1) {
             let (command, expected) = step.split_once('\n').ok_or("a command has no trailing newline")?;
             let mut out = Vec::new();
-            shell.run_line(command, &mut out).await.map_err(|failure| format!("{command}: {failure}"))?;
+            // A member reconnects when its role changes, and cannot get a vote until it has synced again.
+            let mut retries = 0..JOIN_TIMEOUT.as_secs() * 10;
+            while let Err(failure) = shell.run_line(command, &mut out).await {
+                if !failure.to_string().contains("No quorum of new config") || retries.next().is_none() {
+                    return Err(format!("{command}: {failure}").into());
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
             let printed = String::from_utf8(out)?;
             let expected_prefix = expected.trim_end().trim_end_matches("[..]");
             assert!(printed.starts_with(expected_prefix), "{command}: expected\n{expected}\nbut got\n{printed}");

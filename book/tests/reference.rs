@@ -210,7 +210,8 @@ fn sample(key: &str) -> &'static str {
         "secureClientPortAddress" => "127.0.0.1\nsecureClientPort=2281",
         "X509AuthenticationProvider.identity" => "uri",
         "ssl.enabledProtocols" => "TLSv1.3",
-        "ssl.clientAuth" => "none",
+        "ssl.clientAuth" | "proxyAddresses" => "none",
+        "quorum.allowedObservers" => "4:zk4",
         "dynamicConfigFile" => "DIRECTORY/dynamic\ninitLimit=10\nsyncLimit=5",
         "peerType" => "participant",
         "forceSync" | "skipACL" | "leaderServes" => "yes",
@@ -229,6 +230,8 @@ fn sample(key: &str) -> &'static str {
             "7000\nmetricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
         }
         "audit.format" => "json",
+        "session.secretFile" => "DIRECTORY/jaas.conf",
+        "session.secretMode" => "issue",
         "java.security.auth.login.config" => "DIRECTORY/jaas.conf\nPROVIDER",
         "authProvider.1" => "org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nUSERS",
         "sessionRequireClientSASLAuth" | "quorum.auth.enableSasl" => "true\nPROVIDER\nUSERS",

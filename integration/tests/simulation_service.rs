@@ -93,7 +93,7 @@ fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
     };
     let mut outvoted = 0;
     for (bug, invariant) in [
-        (ServiceBug::FuzzyTreeServed, "digests match"),
+        (ServiceBug::FuzzyTreeServed, "equal trees"),
         (ServiceBug::FollowerAlwaysWrong, "correct trees are kept"),
         (ServiceBug::CopyCounted, "correct trees are kept"),
         (ServiceBug::VerdictIgnored, "corrupt trees are replaced"),

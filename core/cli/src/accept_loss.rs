@@ -8,6 +8,8 @@ use menagerie_core::storage::{self, Disk, RealDisk, RecoverOptions};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::MemberRole;
 
+use crate::owner::{self, DirectoryOwner};
+
 /// The arguments of `menagerie accept-loss`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
@@ -24,9 +26,9 @@ const AFTER_HELP: &str = "\
 A damaged ensemble member repairs itself if a quorum of the other members is intact. Use this command only if there is \
 no such quorum, or for a standalone server. Acknowledged writes that no running member can read are lost.
 
-Start every member that can still run, then run this as the server's user on one damaged member at a time, until \
-there is a leader. Start with the member that has the most data left, which `menagerie log verify` shows: a quorum of \
-empty members would elect an empty tree. A running member restarts by itself. The old files are moved to \
+Start every member that can still run, then run this as root or as the server's user on one damaged member at a time, \
+until there is a leader. Start with the member that has the most data left, which `menagerie log verify` shows: a \
+quorum of empty members would elect an empty tree. A running member restarts by itself. The old files are moved to \
 version-2/damaged.<zxid>.
 
 Exit codes: 0 accepted, 1 refused or failed, 2 bad arguments or configuration.";
@@ -54,6 +56,7 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     if config.is_distributed() && own.is_none_or(|own| own.role != MemberRole::Participant) {
         return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
     }
+    owner::switch_to(DirectoryOwner::of(&config.data_dir)).map_err(|error| error.to_string())?;
     let dir = version_dir(&config.data_dir);
     let left = last_readable_zxid(config).map_err(|error| error.to_string())?;
     if left == Zxid::ZERO && !may_be_empty {

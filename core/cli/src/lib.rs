@@ -18,6 +18,7 @@ pub mod image;
 pub mod logging;
 pub mod migrate;
 pub mod offline;
+mod owner;
 mod program;
 mod progress;
 pub mod shell;

@@ -40,7 +40,7 @@ enum CliCommand {
         /// A configuration file, or a port and a data directory; omit for a development server
         #[arg(value_name = "zoo.cfg | clientPort dataDir [tickTime] [maxClientCnxns]")]
         args: Vec<String>,
-        /// Generate zoo.cfg and myid from the ZOO_* environment variables, as container images do, then start
+        /// Generate zoo.cfg and myid from the ZOO_* and ZOOKEEPER_* variables, as container images do, then start
         #[arg(long, conflicts_with = "args")]
         from_env: bool,
     },

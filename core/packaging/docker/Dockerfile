@@ -5,7 +5,8 @@ LABEL org.opencontainers.image.title="Menagerie" \
       org.opencontainers.image.description="A coordination service that speaks the ZooKeeper protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
 
-# /conf, /data, /datalog and /logs. They are also writable by group 0, for platforms that assign an arbitrary user id.
+# /conf, /data, /datalog, /logs, and the mount points of Confluent's image. They are also writable by group 0, for
+# platforms that assign an arbitrary user id.
 COPY --chown=1000:0 writable/ /
 COPY root/ /
 

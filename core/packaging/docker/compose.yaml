@@ -15,6 +15,8 @@ x-ensemble: &ensemble
   ZOO_SERVERS: server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 server.3=zk3:2888:3888;2181
   ZOO_LISTEN_ALLIPS_ENABLED: "true"
   ZOO_DATA_LOG_DIR: /data
+  # The ports below are published on 127.0.0.1 only, so the console needs no login.
+  ZOO_CFG_EXTRA: console.anonymous=true
 
 x-example: &example
   image: menagerie-examples:${MENAGERIE_TAG:-latest}

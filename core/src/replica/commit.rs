@@ -72,7 +72,7 @@ impl Replica {
         match *origin {
             TxnOrigin::Internal => {}
             TxnOrigin::Connect { conn, timeout_ms, read_only } => {
-                let response = accept_response(session, timeout_ms, read_only);
+                let response = accept_response(&self.config.auth.session_passwords, session, timeout_ms, read_only);
                 self.outputs.push_back(ReplicaOutput::Connected { conn, response });
             }
             // The session has moved to another member, so close the old connection without a reply.
@@ -112,6 +112,7 @@ fn apply(
         }
         Txn::CloseSession { .. } => {
             shared.session_table().remove(&header.client_id);
+            shared.local_identities().remove(&header.client_id);
         }
         _ => {}
     }
@@ -392,7 +393,10 @@ impl Replica {
     /// Produces `reply` from `tree`. The caller holds the tree lock, so the reply follows the events for all changes
     /// that it shows, and precedes any event from a watch that it sets.
     pub(super) fn send_deferred_reply(&mut self, tree: &DataTree, reply: DeferredReply) {
-        let (DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. })) = reply;
+        let conn = match reply {
+            DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. }) => conn,
+            DeferredReply::LocalSession(local) => return self.send_local_session_reply(tree.last_zxid(), local),
+        };
         // Skip a connection that is being closed. The reply could overtake an earlier request that was dropped, and a
         // read could leak a watch.
         if !self.clients.connections.contains(conn) {
@@ -408,6 +412,7 @@ impl Replica {
                 let caller = ReadContext { conn, session, ids: &ids, auth: &self.config.auth };
                 read::serve_read(&self.shared, tree, caller, xid, op, &body, out);
             }
+            DeferredReply::LocalSession(_) => {}
         }
         self.work.add(work::of_bytes(out.len() - before));
     }

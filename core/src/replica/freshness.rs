@@ -94,6 +94,11 @@ impl Replica {
         }
     }
 
+    /// Makes the next probe due at once. [`super::SharedReplicaState::has_caught_up_to`] shows its answer.
+    pub fn request_probe(&mut self) {
+        self.freshness.next_probe_ms = 0;
+    }
+
     fn probe(&mut self) {
         let now_ms = self.now.monotonic_ms;
         self.freshness.next_probe_ms = now_ms + (self.config.tick_ms / 2).max(1);
@@ -114,6 +119,7 @@ impl Replica {
         let Some(sent_ms) = self.freshness.probes.pop_front() else { return };
         let round_trip_ms = self.now.monotonic_ms.saturating_sub(sent_ms);
         self.freshness.min_round_trip_ms = self.freshness.min_round_trip_ms.min(round_trip_ms);
+        self.shared.set_caught_up_to(sent_ms);
         self.on_fresh_as_of(sent_ms);
     }
 

@@ -19,6 +19,8 @@ pub enum ReplicaInput {
     /// A write, sync or `closeSession` from a connection with an open session, or a read for which
     /// [`super::read::estimate_reply_bytes`] returns `Some`. Such a read is answered after all earlier requests and
     /// does not see the effect of later ones.
+    ///
+    /// The opcode `Auth` records the session's identity and gets no reply: see [`super::session_identity`].
     Request(
         /// The client's request, with its connection, session and identities.
         ReplicaRequest,

@@ -145,12 +145,15 @@ impl Replica {
         if self.role == ZabRole::Looking {
             return self.on_read_only_request(request);
         }
-        if !self.may_propose() {
+        if !self.may_propose() || self.handle_local_session_request(&request) {
             return;
         }
         let is_read = route(op.code()).0 == RequestRoute::Read;
         if !self.is_leader() {
-            return if is_read { self.read_behind_forwarded(request) } else { self.forward(&request) };
+            if is_read {
+                return self.reply_after_forwarded(session, DeferredReply::Read(request));
+            }
+            return self.forward(&request);
         }
         if let Some(deferred) = self.leading.close_queue.deferred(session) {
             deferred.push(DeferredRequest::Local(request));
@@ -198,9 +201,8 @@ impl Replica {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
         }
-        if self.clients.sessions.check(request.session).is_err() && request.op != OpCode::DeleteContainer {
-            return Err(ErrorCode::SessionExpired);
-        }
+        let ephemeral_error =
+            if request.op == OpCode::DeleteContainer { None } else { self.check_write_session(request.session)? };
         let write = WriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
             WriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
@@ -213,6 +215,7 @@ impl Replica {
             pending: &mut self.leading.pending,
             quota_warnings: &mut self.leading.quota_warnings,
             session: request.session,
+            ephemeral_error,
             ids: &request.ids,
             acl_bytes_left: self.config.max_txn_bytes,
             zxid: self.peer.next_zxid(),
@@ -245,6 +248,9 @@ impl Replica {
         });
         paths.truncate(fit.count());
         drop(tree);
+        if self.config.local_sessions_enabled {
+            self.leading.closed_sessions.insert(session);
+        }
         let paths = self.config.close_session_txn_enabled.then_some(paths);
         self.propose(now, session, cxid, Txn::CloseSession { paths }, origin);
     }

@@ -70,7 +70,7 @@ pub(super) enum LearnerRequest {
     },
     /// A sync, waiting for the leader's response. Also orders the error reply to a malformed request.
     Sync(DeferredReply),
-    /// A read or an answered sync, waiting for the session's earlier requests to be answered.
+    /// A reply that needs nothing more from the leader, waiting for the session's earlier requests to be answered.
     Ready(DeferredReply),
 }
 
@@ -126,7 +126,14 @@ impl Replica {
         self.send_to_leader(session, 0, OpCode::CreateSession, timeout_ms.to_bytes(), None);
     }
 
-    fn send_to_leader(&mut self, session: i64, cxid: i32, op: OpCode, body: Bytes, ids: Option<Vec<crate::wire::Id>>) {
+    pub(super) fn send_to_leader(
+        &mut self,
+        session: i64,
+        cxid: i32,
+        op: OpCode,
+        body: Bytes,
+        ids: Option<Vec<crate::wire::Id>>,
+    ) {
         let request = ForwardedRequest { session, cxid, op: op.code(), body, ids };
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Forward(request));
     }
@@ -165,11 +172,11 @@ impl Replica {
         }
     }
 
-    /// Queues a read behind the session's forwarded requests, or answers it now if there are none.
-    pub(super) fn read_behind_forwarded(&mut self, request: ReplicaRequest) {
-        match self.learning.forwarded.get_mut(&request.session) {
-            Some(waiting) => waiting.push_back(LearnerRequest::Ready(DeferredReply::Read(request))),
-            None => self.reply_now([DeferredReply::Read(request)]),
+    /// Queues `reply` behind the session's forwarded requests, or sends it now if there are none.
+    pub(super) fn reply_after_forwarded(&mut self, session: i64, reply: DeferredReply) {
+        match self.learning.forwarded.get_mut(&session) {
+            Some(waiting) => waiting.push_back(LearnerRequest::Ready(reply)),
+            None => self.reply_now([reply]),
         }
     }
 

@@ -25,12 +25,14 @@ mod freshness;
 mod io;
 mod leader;
 mod learner;
+mod local_sessions;
 pub mod pipeline;
 pub mod read;
 mod reconfig;
 mod reply;
 mod request;
 mod role;
+pub mod session_identity;
 mod sessions;
 mod shared;
 #[cfg(test)]
@@ -57,6 +59,8 @@ use work::WorkCounter;
 pub use io::{FatalError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 pub use request::{ReplicaRequest, RequestRoute, route};
+#[cfg(feature = "server")]
+pub(crate) use sessions::accept_response;
 pub use shared::{EventSink, ReplicaCounters, SharedReplicaState, TreeStatus};
 
 /// The id of a client connection to this member.
@@ -104,6 +108,11 @@ pub struct ReplicaConfig {
     /// Whether the leader accepts client connections (`leaderServes`). It handles requests forwarded by learners either
     /// way.
     pub leader_serves: bool,
+    /// Whether new sessions are local to this member, and whether it accepts writes from other members' local sessions
+    /// as leader (`localSessionsEnabled`).
+    pub local_sessions_enabled: bool,
+    /// Whether a local session becomes global when it creates an ephemeral znode (`localSessionsUpgradingEnabled`).
+    pub local_sessions_upgrading_enabled: bool,
     /// Whether read-only clients are served while there is no leader (`readonlymode.enabled`).
     pub read_only_mode_enabled: bool,
     /// The maximum size of a transaction, in bytes. A larger one could not be read back from the log (`jute.maxbuffer`
@@ -139,6 +148,8 @@ impl ReplicaConfig {
             standalone_enabled: true,
             multi_address: false,
             leader_serves: true,
+            local_sessions_enabled: false,
+            local_sessions_upgrading_enabled: false,
             read_only_mode_enabled: false,
             max_txn_bytes: 2 * crate::wire::jute::DEFAULT_MAX_BUFFER,
             container_check_interval_ms: 60_000,
@@ -335,7 +346,8 @@ impl Replica {
     }
 
     /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings. A
-    /// leader, or a member in read-only mode, then extends all session deadlines by the length of the stall.
+    /// leader, or a member in read-only mode, then extends all session deadlines by the length of the stall. Every
+    /// member does so for its local sessions.
     fn update_time(&mut self, now: Timestamp) {
         let stalled_ms = now.monotonic_ms.saturating_sub(self.now.monotonic_ms);
         self.now = now;
@@ -346,21 +358,17 @@ impl Replica {
             tracing::warn!(stalled_ms, "server was stalled for more than a tick; extending session deadlines");
             self.clients.sessions.extend_all(stalled_ms);
         }
+        if stalled_ms > self.config.tick_ms {
+            self.clients.local.extend_all(stalled_ms);
+        }
     }
 
     fn handle_input(&mut self, now: Timestamp, input: ReplicaInput) {
         match input {
             ReplicaInput::Connect { conn, request } => self.connect(now, conn, &request),
+            ReplicaInput::Request(request) if request.op == OpCode::Auth => self.record_identity(now, &request),
             ReplicaInput::Request(request) => self.on_request(now, request),
-            ReplicaInput::Touched(touched) if !self.is_leader() && !self.read_only.serving => {
-                self.report_touches(&touched);
-            }
-            ReplicaInput::Touched(touched) => {
-                for (session, at_ms) in touched {
-                    // Ignore a touch for a session that has just ended.
-                    let _ = self.clients.sessions.touch(session, at_ms);
-                }
-            }
+            ReplicaInput::Touched(touched) => self.on_touched(touched),
             ReplicaInput::Disconnected { conn } => self.on_disconnected(conn),
             ReplicaInput::StateReplaced { through } if self.pending_reload == Some(through) => self.on_state_replaced(),
             // A later write superseded this reload, and another reload is in progress.
@@ -370,6 +378,17 @@ impl Replica {
                 self.peer.handle(now.monotonic_ms, zab::ZabInput::Persisted { through });
             }
             ReplicaInput::Tick => self.tick(now),
+        }
+    }
+
+    fn on_touched(&mut self, mut touched: Vec<(i64, u64)>) {
+        touched.retain(|&(session, at_ms)| self.clients.local.touch(session, at_ms).is_err());
+        if !self.is_leader() && !self.read_only.serving {
+            return self.report_touches(&touched);
+        }
+        for (session, at_ms) in touched {
+            // Ignore a touch for a session that has just ended.
+            let _ = self.clients.sessions.touch(session, at_ms);
         }
     }
 
@@ -413,7 +432,8 @@ impl Replica {
             ZabRole::Following { .. } | ZabRole::Observing { .. } => self.learning.touch_timer.0,
             ZabRole::Looking => self.read_only_due_ms(),
         };
-        role_deadline.min(self.freshness.due_ms()).min(self.peer.poll_timeout())
+        let local_expiry_ms = self.clients.local.next_due_ms().unwrap_or(u64::MAX);
+        role_deadline.min(local_expiry_ms).min(self.freshness.due_ms()).min(self.peer.poll_timeout())
     }
 
     /// Returns when to check session expiry next. While there are sessions, this is at most half a tick away, so that a
@@ -437,6 +457,7 @@ impl Replica {
     fn tick(&mut self, now: Timestamp) {
         self.peer.handle(now.monotonic_ms, zab::ZabInput::Tick);
         self.check_freshness();
+        self.expire_local_sessions();
         if self.read_only.serving {
             return self.expire_read_only_sessions();
         }

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
+use super::session_identity::{hidden_child, is_identity_record};
 use super::{ConnId, SharedReplicaState};
 use crate::state::auth::{self, AuthConfig};
 use crate::state::tree::{DataTree, NodeRef};
@@ -138,7 +139,7 @@ fn read(
         OpCode::GetChildren | OpCode::GetChildren2 => {
             let (path, watch) = path_and_watch(body)?;
             let node = readable_node(tree, caller, &path)?;
-            put_children(&node, out);
+            put_children(&node, &path, out);
             if op == OpCode::GetChildren2 {
                 node.stat().encode(out);
             }
@@ -155,7 +156,7 @@ fn read(
             let prefix = decode_body::<GetEphemeralsRequest>(body)?.prefix.unwrap_or_default();
             let all = prefix.trim().is_empty() || prefix == "/";
             let paths = tree.ephemerals(caller.session).filter(|path| all || path.starts_with(&prefix));
-            let paths: Vec<String> = paths.collect();
+            let paths: Vec<String> = paths.filter(|path| !is_identity_record(path)).collect();
             out.put_vector(&paths);
             Ok(())
         }
@@ -218,8 +219,10 @@ fn multi_read(tree: &DataTree, caller: ReadContext<'_>, body: &Bytes, out: &mut 
     let read_one = |op: &MultiOp| match op {
         MultiOp::GetData(request) => readable_node(tree, caller, &request.path)
             .map(|node| MultiResult::Data { data: node.data().map(Bytes::copy_from_slice), stat: node.stat() }),
-        MultiOp::GetChildren(request) => readable_node(tree, caller, &request.path)
-            .map(|node| MultiResult::Children { children: node.children().map(str::to_owned).collect() }),
+        MultiOp::GetChildren(request) => readable_node(tree, caller, &request.path).map(|node| {
+            let listed = node.children().filter(|child| Some(*child) != hidden_child(&request.path));
+            MultiResult::Children { children: listed.map(str::to_owned).collect() }
+        }),
         _ => Err(ErrorCode::MarshallingError),
     };
     let start = out.len();
@@ -342,9 +345,10 @@ fn restore_watches(
     Ok(())
 }
 
-fn put_children(node: &NodeRef<'_>, out: &mut BytesMut) {
-    out.put_int(node.child_count() as i32);
-    for child in node.children() {
+fn put_children(node: &NodeRef<'_>, path: &str, out: &mut BytesMut) {
+    let hidden = hidden_child(path).filter(|name| node.children().any(|child| child == *name));
+    out.put_int((node.child_count() - usize::from(hidden.is_some())) as i32);
+    for child in node.children().filter(|child| Some(*child) != hidden) {
         out.put_str(child);
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::validate::WriteValidator;
 use super::{Replica, Timestamp};
 use crate::state::tree::CONFIG_PATH;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
@@ -107,6 +107,13 @@ impl Replica {
             }
             _ => ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: start the new servers first")),
         })?;
+        // ZooKeeper requires only the quorum. But an absent voter can make the quorum larger without helping to reach
+        // it, so that the next failure stops the ensemble.
+        let mut new_voters = next.members.keys().filter(|id| is_voter(&next, **id) && !is_voter(current, **id));
+        if let Some(id) = new_voters.find(|id| !self.peer.has_caught_up(**id)) {
+            let reason = format!("server.{id} would vote, but has not synced with the leader: start it first");
+            return Err(ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, reason));
+        }
         Ok(next)
     }
 
@@ -165,6 +172,10 @@ fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Resu
     Ok(next)
 }
 
+fn is_voter(config: &EnsembleConfig, id: i64) -> bool {
+    config.members.get(&id).is_some_and(|member| member.role == MemberRole::Participant)
+}
+
 /// Parses one `server.N=…` entry. On failure, returns a description of the expected syntax.
 fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
     let numbered = server.split_once('=').and_then(|(key, value)| Some((key.trim().strip_prefix("server.")?, value)));
@@ -172,7 +183,7 @@ fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
     let id = id.parse().map_err(|_| "a number after `server.`")?;
     let member: ConfiguredMember = value.trim().parse()?;
     if member.client.is_none() {
-        return Err("a client port at the end, such as ;2181".to_owned());
+        return Err("a plaintext client port, such as ;2181 (-members does not need one)".to_owned());
     }
     Ok((id, member))
 }

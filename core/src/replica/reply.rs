@@ -21,6 +21,15 @@ pub(super) enum DeferredReply {
     Ready { conn: ConnId, xid: i32, answer: Result<Option<String>, ErrorCode> },
     /// A read, which is executed when its reply is due.
     Read(ReplicaRequest),
+    /// The end of an operation on a local session.
+    LocalSession(LocalSessionReply),
+}
+
+/// The reply to resuming or closing a local session.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum LocalSessionReply {
+    Resume { conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool> },
+    Close { conn: ConnId, session: i64, xid: i32 },
 }
 
 /// A buffer that batches consecutive replies to the same connection, so that they cost a single call to the sink.

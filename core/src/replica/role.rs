@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{RevalidationReply, ZnodeReaper};
 use super::learner::{LearnerRequest, PendingRevalidations, SessionTouchTimer};
+use super::local_sessions::ClosedSessions;
 use super::reply::{DeferredReply, close_reply, error_reply};
 use super::sessions::{SessionCloseQueue, accept_response};
 use super::validate::QuotaWarningLimiter;
@@ -48,6 +49,8 @@ impl Replica {
     /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
         let clients = std::mem::replace(&mut self.clients, ClientSessions::new(&self.config));
+        self.shared.set_local_session_count(0);
+        self.shared.local_identities().clear();
         let learning = std::mem::replace(&mut self.learning, LearnerState::new(self.now, &self.config));
         self.leading = LeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
@@ -103,6 +106,8 @@ const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
 pub(super) struct ClientSessions {
     /// Session expiry deadlines. Used only on the leader and in read-only mode.
     pub(super) sessions: SessionTracker,
+    /// The expiry deadlines of this member's local sessions (`localSessionsEnabled`).
+    pub(super) local: SessionTracker,
     pub(super) owners: IdMap<i64, SessionOwner>,
     /// The session id of each connection.
     pub(super) connections: IdMap<ConnId, i64>,
@@ -110,8 +115,8 @@ pub(super) struct ClientSessions {
 
 impl ClientSessions {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
-        let sessions = SessionTracker::new(config.tick_ms);
-        ClientSessions { sessions, owners: IdMap::default(), connections: IdMap::default() }
+        let (sessions, local) = (SessionTracker::new(config.tick_ms), SessionTracker::new(config.tick_ms));
+        ClientSessions { sessions, local, owners: IdMap::default(), connections: IdMap::default() }
     }
 }
 
@@ -140,6 +145,7 @@ pub(super) struct LeaderState {
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,
     /// Sessions queued for closing.
     pub(super) close_queue: SessionCloseQueue,
+    pub(super) closed_sessions: ClosedSessions,
     pub(super) reaper: ZnodeReaper,
 }
 
@@ -157,6 +163,7 @@ impl LeaderState {
             next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
+            closed_sessions: ClosedSessions::default(),
             reaper: ZnodeReaper::new(now, config),
         }
     }
@@ -268,7 +275,7 @@ impl Replica {
         let session = self.session_ids.next_id();
         self.attach_session(conn, session, timeout_ms);
         self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
-        let mut response = accept_response(session, timeout_ms, request.read_only);
+        let mut response = accept_response(&self.config.auth.session_passwords, session, timeout_ms, request.read_only);
         response.read_only = Some(true);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }

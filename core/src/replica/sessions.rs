@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::learner::PendingRevalidation;
 use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
-use crate::state::session::{password, password_matches};
+use crate::state::session::SessionPasswords;
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::quorum::ForwardedRequest;
@@ -44,6 +44,9 @@ impl Replica {
         if request.session_id == 0 {
             let session = self.session_ids.next_id();
             self.attach_session(conn, session, timeout_ms);
+            if self.config.local_sessions_enabled {
+                return self.open_local_session(conn, session, timeout_ms, request.read_only);
+            }
             let origin = TxnOrigin::Connect { conn, timeout_ms, read_only: request.read_only };
             if !self.is_leader() {
                 return self.forward_new_session(session, timeout_ms, origin);
@@ -56,15 +59,18 @@ impl Replica {
     }
 
     fn resume(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
-        let session = request.session_id;
+        let (session, read_only) = (request.session_id, request.read_only);
+        // Unlike in ZooKeeper, a wrong password leaves the session's current connection open.
+        if !self.config.auth.session_passwords.accepts(session, request.password.as_deref().unwrap_or_default()) {
+            return self.reject_resume(conn, session, read_only);
+        }
         if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
             self.clients.owners.remove(session);
             self.clients.connections.remove(old);
             self.outputs.push_back(ReplicaOutput::Close { conn: old });
         }
-        let read_only = request.read_only;
-        if !password_matches(session, request.password.as_deref().unwrap_or_default()) {
-            self.reject_resume(conn, session, read_only);
+        if self.clients.local.check(session).is_ok() {
+            self.resume_local_session(conn, session, timeout_ms, read_only);
         } else if !self.is_leader() {
             self.revalidate(session, PendingRevalidation { conn, timeout_ms, read_only });
         } else if self.clients.sessions.touch(session, now.monotonic_ms).is_ok() {
@@ -79,7 +85,7 @@ impl Replica {
 
     pub(super) fn accept_resume(&mut self, conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool>) {
         self.attach_session(conn, session, timeout_ms);
-        let response = accept_response(session, timeout_ms, read_only);
+        let response = accept_response(&self.config.auth.session_passwords, session, timeout_ms, read_only);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }
 
@@ -103,12 +109,17 @@ impl Replica {
 
 /// Builds the response that accepts a session. If the client sent the read-only flag, the response has it set to
 /// `false`.
-pub(super) fn accept_response(session_id: i64, timeout_ms: i32, requested_read_only: Option<bool>) -> ConnectResponse {
+pub(crate) fn accept_response(
+    passwords: &SessionPasswords,
+    session_id: i64,
+    timeout_ms: i32,
+    requested_read_only: Option<bool>,
+) -> ConnectResponse {
     ConnectResponse {
         protocol_version: 0,
         timeout_ms,
         session_id,
-        password: Some(Bytes::copy_from_slice(&password(session_id))),
+        password: Some(Bytes::copy_from_slice(&passwords.issue(session_id))),
         read_only: requested_read_only.map(|_| false),
     }
 }

@@ -4,7 +4,7 @@
 //! released, so no client can read a change before the event for that change is queued.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -38,10 +38,16 @@ pub struct SharedReplicaState {
     tree: RwLock<DataTree>,
     watches: Mutex<WatchTable>,
     sessions: Mutex<BTreeMap<i64, i32>>,
+    local_session_count: AtomicUsize,
+    /// The sessions that were opened here as local sessions, each with its stored identity once it has one. An upgraded
+    /// session keeps its entry, because its record reaches the tree only later.
+    local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     sink: Box<dyn EventSink>,
     counters: ReplicaCounters,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
+    /// The monotonic time, in milliseconds, at which the latest answered probe was sent.
+    caught_up_to_ms: AtomicU64,
     committed: AtomicI64,
     tree_status: Mutex<TreeStatus>,
 }
@@ -127,11 +133,14 @@ impl SharedReplicaState {
             watches: Mutex::new(WatchTable::with_seed(tree.seed())),
             tree: RwLock::new(tree),
             sessions: Mutex::new(sessions),
+            local_session_count: AtomicUsize::new(0),
+            local_identities: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeStatus::Exact),
             fresh_until_ms: AtomicU64::new(u64::MAX),
+            caught_up_to_ms: AtomicU64::new(0),
         }
     }
 
@@ -178,9 +187,23 @@ impl SharedReplicaState {
         self.session_table().clone()
     }
 
-    /// Returns the number of open sessions.
+    /// Returns whether `session` is open on this member, as a global or as a local session.
+    pub fn has_session(&self, session: i64) -> bool {
+        self.local_identities().contains_key(&session) || self.session_table().contains_key(&session)
+    }
+
+    /// Returns the number of open global sessions.
     pub fn session_count(&self) -> usize {
         self.session_table().len()
+    }
+
+    /// Returns the number of this member's local sessions.
+    pub fn local_session_count(&self) -> usize {
+        self.local_session_count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_local_session_count(&self, count: usize) {
+        self.local_session_count.store(count, Ordering::Relaxed);
     }
 
     /// Returns the replica's monitoring counters.
@@ -203,12 +226,26 @@ impl SharedReplicaState {
         now_ms < self.fresh_until_ms.load(Ordering::Acquire)
     }
 
+    /// Returns whether the tree is known to contain every transaction that was committed by the monotonic time
+    /// `time_ms`. Always false on a standalone server, which sends no probes.
+    pub fn has_caught_up_to(&self, time_ms: u64) -> bool {
+        time_ms < self.caught_up_to_ms.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_caught_up_to(&self, time_ms: u64) {
+        self.caught_up_to_ms.store(time_ms, Ordering::Release);
+    }
+
     pub(super) fn set_fresh_until(&self, until_ms: u64) {
         self.fresh_until_ms.store(until_ms, Ordering::Release);
     }
 
     pub(super) fn session_table(&self) -> MutexGuard<'_, BTreeMap<i64, i32>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn local_identities(&self) -> MutexGuard<'_, BTreeMap<i64, Option<Bytes>>> {
+        self.local_identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn tree_mut(&self) -> RwLockWriteGuard<'_, DataTree> {

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::request::create_mode;
+use super::session_identity::RECORDS_PATH;
 use super::{ReplicaConfig, Timestamp};
 use crate::state::auth;
 use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaStatus};
@@ -19,6 +20,8 @@ pub(super) struct WriteValidator<'a> {
     pub(super) pending: &'a mut PendingTree,
     pub(super) quota_warnings: &'a mut QuotaWarningLimiter,
     pub(super) session: i64,
+    /// The error for an ephemeral create, if the session is local.
+    pub(super) ephemeral_error: Option<ErrorCode>,
     pub(super) ids: &'a [Id],
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
     /// identities.
@@ -35,6 +38,9 @@ impl WriteValidator<'_> {
         request: CreateRequest,
         ttl_ms: Option<i64>,
     ) -> Result<Txn, ErrorCode> {
+        if let Some(code) = self.ephemeral_error.filter(|_| mode.is_ephemeral()) {
+            return Err(code);
+        }
         precheck_path(&request.path)?;
         let acl = self.normalise_acl(request.acl)?;
         let parent_path = path::parent(&request.path);
@@ -43,6 +49,7 @@ impl WriteValidator<'_> {
         let full_path =
             if mode.is_sequential() { sequential_path(&request.path, parent.stat.cversion) } else { request.path };
         path::validate(&full_path).map_err(|_| ErrorCode::BadArguments)?;
+        self.check_not_reserved(&full_path)?;
         if self.node(&full_path).is_some() {
             return Err(ErrorCode::NodeExists);
         }
@@ -70,6 +77,7 @@ impl WriteValidator<'_> {
         }
         let parent = self.node(path::parent(path)).ok_or(ErrorCode::NoNode)?;
         self.check_permission(&parent.acl, Perms::DELETE)?;
+        self.check_not_reserved(path)?;
         let node = self.node(path).ok_or(ErrorCode::NoNode)?;
         expect_version(request.version, node.stat.version)?;
         if node.children > 0 {
@@ -150,6 +158,12 @@ impl WriteValidator<'_> {
 
     fn check_permission(&self, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
         if auth::permits(&self.config.auth, acl, self.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+    }
+
+    /// Refuses the parent of the sessions' identity records to ordinary clients, because its creator chooses its ACL.
+    fn check_not_reserved(&self, path: &str) -> Result<(), ErrorCode> {
+        let is_allowed = path != RECORDS_PATH || self.ids.iter().any(|id| id.scheme == "super");
+        if is_allowed { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
     fn node(&self, path: &str) -> Option<PendingNode> {
@@ -273,14 +287,14 @@ impl WriteValidator<'_> {
         if is_too_long { Err(ErrorCode::BadArguments) } else { Ok(()) }
     }
 
-    /// Checks a write to `path` that changes its quota's usage by `znodes` and `bytes`. As in ZooKeeper, usage counts
-    /// only applied transactions, not pending proposals. Exceeding a soft limit is only logged.
+    /// Checks a write to `path` that changes its quota's usage by `znodes` and `bytes`. Unlike in ZooKeeper, usage
+    /// includes pending proposals and the earlier operations of a multi. Exceeding a soft limit is only logged.
     ///
     /// # Errors
     /// Only if `enforceQuota` is set: `QUOTAEXCEEDED` if the write would exceed a hard limit, and `MARSHALLINGERROR` if
     /// the limits cannot be parsed, as in ZooKeeper.
     pub(super) fn check_quota(&mut self, path: &str, znodes: i64, bytes: i64) -> Result<(), ErrorCode> {
-        let quota = match self.tree.quota(path) {
+        let quota = match self.pending.quota(self.tree, path) {
             Ok(Some(quota)) => quota,
             Err(error) if self.config.enforce_quota => {
                 tracing::warn!(path, %error, "cannot parse quota limits; rejecting write");

@@ -109,8 +109,12 @@ pub(crate) enum LoopEvent {
     Reloaded { through: WriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
     /// Requests the session IDs, grouped by expiry time in monotonic milliseconds.
     GetSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
+    /// The same for this member's local sessions.
+    GetLocalSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
     /// Requests learner statistics. The reply is `None` unless this member is the leader.
     GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),
+    /// Makes the replica probe the leader now, to find out when it has caught up.
+    Probe,
     /// Passes a request from the scrub thread to the disk thread.
     Checkpoint(Checkpoint),
     /// Gives up leadership, if this member is the leader, and signals completion.

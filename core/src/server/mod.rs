@@ -15,6 +15,7 @@
 
 #[cfg(feature = "admin")]
 mod admin;
+mod capacity;
 pub mod config;
 mod context;
 mod disk;
@@ -203,6 +204,8 @@ impl std::fmt::Debug for Server {
 /// Runs a server until `shutdown` completes or the server fails. Starts the server again after a restore over HTTP,
 /// after a running member has found damaged files, and after the operator has accepted a loss.
 ///
+/// Raises the soft limit on open files of the process.
+///
 /// `shutdown` also interrupts startup. A recovery in progress then finishes in the background and is discarded.
 /// `on_started` is called after each start, once the data is loaded and the ports are open, even if there is no leader
 /// yet.
@@ -215,6 +218,7 @@ pub async fn run(
     on_started: impl Fn(),
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServerError> {
+    capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let server = tokio::select! {

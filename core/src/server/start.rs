@@ -86,6 +86,8 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     server.context.audit.log_server_event("serverStart", audit::AuditOutcome::Success, |record| record);
     server.context.tasks.spawn(listener::run(Arc::clone(&server.context), ports));
     server.context.tasks.spawn(damage::restart_when_loss_is_accepted(Arc::clone(&server.context)));
+    #[cfg(feature = "tls")]
+    server.context.tasks.spawn(super::monitor::certificates::watch_expiry(Arc::clone(&server.context)));
     server.admin_address = serve_http(&server.context);
     Ok(server)
 }
@@ -408,6 +410,8 @@ fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
         standalone_enabled: config.standalone_enabled,
         multi_address: config.quorum.multi_address,
         leader_serves: config.quorum.leader_serves || !config.is_distributed(),
+        local_sessions_enabled: config.has_local_sessions(),
+        local_sessions_upgrading_enabled: config.quorum.local_sessions_upgrading_enabled,
         read_only_mode_enabled: config.read_only_mode_enabled,
         max_txn_bytes: config.max_txn_bytes(),
         container_check_interval_ms: config.container_check_interval_ms.into(),

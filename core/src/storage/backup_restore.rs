@@ -78,7 +78,7 @@ pub fn commit_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Resu
 /// restore is pending. Requires exclusive access to both directories.
 ///
 /// # Errors
-/// Returns [`Error::Io`], or [`Error::Corrupt`] if an epoch file is invalid.
+/// Returns [`Error::Io`].
 pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
     let dir = snap_dir.join(RESTORE_DIR);
     let Some(pending) = snapshot_files(disk, &dir)?.pop() else { return Ok(None) };
@@ -91,7 +91,7 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     forget_history(disk, snap_dir)?;
     let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
     // `acceptedEpoch` must never decrease.
-    accepted.write(disk, accepted.read(disk)?.unwrap_or(0).max(epoch))?;
+    accepted.write(disk, accepted.read_or_zero(disk)?.max(epoch))?;
     EpochFile::current(snap_dir).write(disk, epoch)?;
     // The restored state counts as committed, so that the member refuses a leader that still has the old data.
     commit_marker::write_durably(disk, snap_dir, pending.zxid)?;

@@ -45,6 +45,17 @@ impl EpochFile {
         }
     }
 
+    /// Like [`EpochFile::read`], but returns 0 if the file is missing or damaged, or contains -1.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`].
+    pub fn read_or_zero(&self, disk: &dyn Disk) -> Result<u32, Error> {
+        match self.read(disk) {
+            Err(error) if error.is_corruption() => Ok(0),
+            read => read.map(Option::unwrap_or_default),
+        }
+    }
+
     /// Returns whether the file exists and contains -1, which means that the member has no history.
     pub(super) fn is_marked_no_history(&self, disk: &dyn Disk) -> Result<bool, Error> {
         match self.text(disk) {

@@ -76,7 +76,7 @@ impl RecoveryReport {
     }
 }
 
-/// Formats a summary line, followed by one line per finding.
+/// Formats a summary, followed by the findings, as one line for the log.
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_fresh() {
@@ -85,25 +85,25 @@ impl fmt::Display for RecoveryReport {
             self.write_summary(f)?;
         }
         for (path, reason) in &self.skipped_snapshots {
-            write!(f, "\n  warning: {} was skipped: {reason}", name(path))?;
+            write!(f, "; warning: {} was skipped: {reason}", name(path))?;
         }
         for (path, offset, reason) in &self.torn_tails {
             write!(
                 f,
-                "\n  {} ends at byte {offset}, in a write that a crash cut short ({reason}); it was never acknowledged",
+                "; {} ends at byte {offset}, in a write that a crash cut short ({reason}); it was never acknowledged",
                 name(path)
             )?;
         }
         for path in &self.empty_logs_removed {
-            write!(f, "\n  {} was empty and has been removed", name(path))?;
+            write!(f, "; {} was empty and has been removed", name(path))?;
         }
         for gap in &self.gaps {
-            write!(f, "\n  warning: the log is missing the transactions between {} and {}", gap.after, gap.before)?;
+            write!(f, "; warning: the log is missing the transactions between {} and {}", gap.after, gap.before)?;
         }
         if let Some(first) = self.digests.first_mismatch {
             write!(
                 f,
-                "\n  warning: tree digest mismatch after {} of {} checked transactions, first at {first}",
+                "; warning: tree digest mismatch after {} of {} checked transactions, first at {first}",
                 self.digests.mismatched,
                 self.digests.mismatched + self.digests.matched
             )?;

@@ -240,10 +240,7 @@ impl Startup<'_> {
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.
     fn known_epochs(&self, marks: &Watermarks) -> Result<(u32, u32), Error> {
-        let read = |file: EpochFile| match file.read(self.disk.as_ref()) {
-            Err(error) if error.is_corruption() => Ok(0),
-            read => read.map(Option::unwrap_or_default),
-        };
+        let read = |file: EpochFile| file.read_or_zero(self.disk.as_ref());
         let stored = (read(EpochFile::accepted(self.snap_dir))?, read(EpochFile::current(self.snap_dir))?);
         let (accepted, current) = marks.epochs.unwrap_or(stored);
         Ok((accepted.max(stored.0).max(current), current))
@@ -266,12 +263,12 @@ impl Startup<'_> {
         let reason = "the operator has accepted a loss, and the files are being replaced";
         damage::record(disk, snap_dir, Zxid::ZERO, reason)?;
         self.install(&state)?;
-        if self.options.is_member {
-            let accepted = accepted.max(last.epoch()).saturating_add(EPOCHS_SKIPPED);
-            EpochFile::accepted(snap_dir).write(disk, accepted)?;
-            // Not the old `currentEpoch`: it would let this member win an election against a more complete log.
-            EpochFile::current(snap_dir).write(disk, last.epoch())?;
-        }
+        // A standalone server may have epoch files too, which must match its log if it later becomes a member.
+        let (epoch, skipped) =
+            (state.tree.last_zxid().epoch(), if self.options.is_member { EPOCHS_SKIPPED } else { 0 });
+        EpochFile::accepted(snap_dir).write(disk, accepted.max(epoch).saturating_add(skipped))?;
+        // Not the old `currentEpoch`: it would let this member win an election against a more complete log.
+        EpochFile::current(snap_dir).write(disk, epoch)?;
         tracing::warn!(%last, acknowledged = %marks.last(), "loss accepted; continuing with the readable transactions");
         damage::forget_history(disk, snap_dir)
     }

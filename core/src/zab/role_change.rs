@@ -28,6 +28,11 @@ impl ZabPeer {
         }
     }
 
+    /// Returns whether this member leads, and server `id` has synced with it as a follower or as an observer.
+    pub fn has_caught_up(&self, id: ServerId) -> bool {
+        matches!(&self.state, RoleState::Leading(leader) if leader.has_caught_up(id))
+    }
+
     /// Updates the election and this member's role if a new configuration has become active.
     pub(in crate::zab) fn on_config_change(&mut self, now_ms: u64) {
         if !self.core.members.take_change() || self.resignation != ResignationState::None {

@@ -19,6 +19,8 @@ const JEMALLOC_ENV: [(&str, &str); 2] = [
 pub struct MenagerieBinary {
     path: PathBuf,
     server_env: Vec<(&'static str, OsString)>,
+    /// The soft and the hard limit on open files for servers.
+    open_file_limits: Option<(u64, u64)>,
 }
 
 /// The Cargo profile to build with.
@@ -46,13 +48,19 @@ pub fn binary(profile: CargoProfile) -> io::Result<MenagerieBinary> {
 impl MenagerieBinary {
     /// Uses an existing executable, such as an older build to compare with.
     pub fn at(path: impl Into<PathBuf>) -> Self {
-        MenagerieBinary { path: path.into(), server_env: Vec::new() }
+        MenagerieBinary { path: path.into(), server_env: Vec::new(), open_file_limits: None }
     }
 
     /// Makes servers use jemalloc, as the book's systemd unit does. If jemalloc is not installed, the loader prints a
     /// warning to the server's log and the system allocator is used.
     pub fn with_jemalloc(self) -> Self {
         JEMALLOC_ENV.into_iter().fold(self, |binary, (name, value)| binary.env(name, value))
+    }
+
+    /// Starts servers with a `soft` and a `hard` limit on open files.
+    pub fn with_open_file_limits(mut self, soft: u64, hard: u64) -> Self {
+        self.open_file_limits = Some((soft, hard));
+        self
     }
 
     /// Adds an environment variable for servers.
@@ -72,6 +80,11 @@ impl MenagerieBinary {
     /// Returns the command `menagerie server ZOO_CFG`.
     pub fn server(&self, zoo_cfg: &Path) -> Command {
         let mut command = self.command();
+        if let Some((soft, hard)) = self.open_file_limits {
+            command = MenagerieBinary::at("sh").command();
+            let script = format!(r#"ulimit -Sn {soft} && ulimit -Hn {hard} && exec "$0" "$@""#);
+            command.arg("-c").arg(script).arg(&self.path);
+        }
         command.arg("server").arg(zoo_cfg).envs(self.server_env.iter().cloned());
         command
     }

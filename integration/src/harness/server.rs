@@ -1,6 +1,7 @@
 //! A standalone server process on a free port of 127.0.0.1, with a temporary data directory. It can be killed and
 //! restarted on the same data, as either Menagerie or ZooKeeper.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -15,6 +16,8 @@ use crate::port;
 /// Time allowed for a server to start serving or to exit. It is generous because a JVM on a loaded machine needs
 /// several seconds.
 const START_STOP_TIMEOUT: Duration = Duration::from_secs(90);
+/// A ZooKeeper server that is still starting may leave a probe's connection open.
+const STARTUP_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A standalone server under test. Dropping it kills the process and deletes its directory.
 #[derive(Debug)]
@@ -108,16 +111,19 @@ impl ServerProcess {
         self.process.start(self.software.server_command(&self.config_path()))?;
         // `srvr` reports a mode only once requests are served; `ruok` succeeds earlier.
         let serving = wait::for_value(START_STOP_TIMEOUT, || {
-            if four_letter::send(self.port, "srvr").is_ok_and(|answer| answer.contains("Mode: ")) {
-                return Ok(Some(true));
+            let answer = four_letter::send_to((Ipv4Addr::LOCALHOST, self.port).into(), "srvr", STARTUP_PROBE_TIMEOUT);
+            if answer.is_ok_and(|answer| answer.contains("Mode: ")) {
+                return Ok(Some(Ok(())));
             }
-            self.process.try_wait().map(|exited| exited.map(|_| false))
+            self.process.try_wait().map(|exited| exited.map(Err))
         })?;
-        if serving == Some(true) {
-            return Ok(());
-        }
+        let cause = match serving {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(status)) => status.to_string(),
+            None => "timed out".to_owned(),
+        };
         Err(io::Error::other(format!(
-            "{} failed to start serving; end of its log:\n{}",
+            "{} failed to start serving ({cause}); end of its log:\n{}",
             self.software.name(),
             self.log_tail()
         )))

@@ -13,6 +13,7 @@ use crate::TestResult;
 /// Exits with code 1 at the first violated invariant, and prints the command that reproduces it.
 #[derive(Debug, Parser)]
 #[command(name = "simulate")]
+#[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
 pub struct SimulateArgs {
     /// Simulate complete members with clients, instead of consensus alone
     #[arg(long, conflicts_with = "recipes")]

@@ -269,7 +269,7 @@ impl SimDisk {
         match write {
             DiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
             DiskWrite::CurrentEpoch(epoch) => {
-                (durable.current, durable.is_lost, self.has_forgotten) = (epoch, false, false)
+                (durable.current, durable.is_lost, self.has_forgotten) = (epoch, false, false);
             }
             DiskWrite::HistoryLost { .. } => durable.is_lost = true,
             DiskWrite::Append { zxid, payload } => durable.log.push((zxid, payload)),

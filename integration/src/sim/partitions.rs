@@ -139,7 +139,7 @@ impl SimWorld<ConsensusModel> {
             PartitionOnset::Silent => {}
             PartitionOnset::Reset => (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?,
             PartitionOnset::Restart => {
-                self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?
+                self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?;
             }
         }
         self.run_until(ONSET_MS + STEP_MS)?;

@@ -7,6 +7,8 @@ use menagerie_core::security::tls::TlsError;
 use menagerie_core::server::config::ConfigError;
 use menagerie_core::storage::{self, BackupError};
 
+use crate::owner::SwitchUserError;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BackupCommandError {
     #[error("{0}")]
@@ -15,6 +17,8 @@ pub(super) enum BackupCommandError {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Tls(#[from] TlsError),
+    #[error(transparent)]
+    SwitchUser(#[from] SwitchUserError),
     #[error("no answer from {url}: {source}. Is that the server's HTTP port (admin.serverAddress, admin.serverPort)?")]
     Unreachable { url: String, source: io::Error },
     #[error(

@@ -10,6 +10,7 @@ use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 use super::error::BackupCommandError;
 use super::upload::UploadOptions;
 use super::{HistoryOptions, describe};
+use crate::owner::{self, DirectoryOwner};
 
 /// A member that does not accept a connection within this time is considered stopped.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,8 +21,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
     after_help = "With --server, restores a running ensemble: list every member. This requires the super user: pass \
                   user:password in --auth-file or MENAGERIE_AUTH, or use a client certificate.\n\nWith zoo.cfg, \
                   restores the empty data directory of a stopped server. Run it on every member, with the same file \
-                  and options, as the server's user. Then start the members.\n\nExit codes: 0 restored, 1 refused or \
-                  failed, 2 bad arguments or configuration."
+                  and options, as root or as the server's user. Then start the members.\n\nExit codes: 0 restored, 1 \
+                  refused or failed, 2 bad arguments or configuration."
 )]
 pub struct RestoreCommandOptions {
     /// Backup file written by `menagerie backup` or /commands/snapshot
@@ -50,6 +51,8 @@ pub(super) fn run(
     let original_summary = describe(&backup);
     backup.start_new_history(storage::RestoreOptions { without_ephemerals, epochs_ahead })?;
 
+    // The backup has been read by now, so the owner needs no access to it.
+    owner::switch_to(DirectoryOwner::of(&config.data_dir).or_else(|| DirectoryOwner::of(&config.data_log_dir)))?;
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     let dirs = if snap_dir == log_dir { vec![&snap_dir] } else { vec![&snap_dir, &log_dir] };
     let mut locks = Vec::new();

@@ -1,7 +1,8 @@
 //! Configuration for `menagerie server --from-env`, the container image's entry point. Generates `zoo.cfg`, `myid` and
-//! a JAAS file from the `ZOO_*` variables of the official ZooKeeper image and of Bitnami's image.
+//! a JAAS file from the variables of the official ZooKeeper image, of Bitnami's and of Confluent's.
 #![allow(clippy::disallowed_methods, reason = "the configuration is written before the server's `Disk` exists")]
 
+mod confluent;
 mod logins;
 mod settings;
 mod variables;
@@ -10,7 +11,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use menagerie_core::properties;
+use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::ConfigError;
 
@@ -19,6 +20,10 @@ use variables::{EnvVariables, contradiction, warning};
 
 const CONF_DIR: &str = "ZOO_CONF_DIR";
 const CONFIG_FILE: &str = "zoo.cfg";
+/// The variables with JVM flags, in the order in which ZooKeeper's scripts pass them to the JVM.
+const FLAG_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+/// The same for Kafka's scripts, which Confluent's image runs. Outside the image they may be meant for a broker.
+const KAFKA_FLAG_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];
 
 /// Generates the configuration files from the environment and loads them. An existing `zoo.cfg` or `myid` is kept.
 /// Blocks the calling thread.
@@ -30,9 +35,11 @@ pub fn configure() -> Result<ServerConfig, ConfigError> {
     configure_with(EnvVariables::from_env())
 }
 
-/// Returns `SERVER_JVMFLAGS` followed by `JVMFLAGS`, the order in which ZooKeeper's scripts pass them to the JVM.
+/// Returns `SERVER_JVMFLAGS` followed by `JVMFLAGS`. In the image, `KAFKA_OPTS` and `EXTRA_ARGS` precede them.
 pub fn jvm_flags() -> String {
-    ["SERVER_JVMFLAGS", "JVMFLAGS"].map(|name| std::env::var(name).unwrap_or_default()).join(" ")
+    let is_image = std::env::var_os(CONF_DIR).is_some();
+    let names = KAFKA_FLAG_VARIABLES.into_iter().filter(|_| is_image).chain(FLAG_VARIABLES);
+    names.map(|name| std::env::var(name).unwrap_or_default()).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the log filter that corresponds to `ZOO_LOG_LEVEL`.
@@ -49,16 +56,34 @@ pub(crate) fn existing_config_file() -> Option<PathBuf> {
 
 fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigError> {
     let directory = PathBuf::from(variables.take(&[CONF_DIR])?.as_deref().unwrap_or("/conf"));
-    let flags = [variables.take(&["SERVER_JVMFLAGS"])?, variables.take(&["JVMFLAGS"])?];
-    let flags = flags.map(Option::unwrap_or_default).join(" ");
+    let mut flags = Vec::new();
+    for name in KAFKA_FLAG_VARIABLES.into_iter().chain(FLAG_VARIABLES) {
+        flags.extend(variables.take(&[name])?);
+    }
+    let flags = flags.join(" ");
+    if flags.contains("-Djava.security.auth.login.config=") {
+        // In Confluent's image, this switch only makes its own scripts use that file.
+        variables.take(&["ZOOKEEPER_SASL_ENABLED"])?;
+    }
     let id = variables.server_id()?;
+    if id.is_none() && variables.contains("ZOOKEEPER_SERVERS") {
+        let message = "ZOOKEEPER_SERVERS needs ZOOKEEPER_SERVER_ID: set it to this member's position in the list";
+        return Err(contradiction(message.to_owned()));
+    }
     variables.log_level()?;
 
-    let mut settings = ZooCfgBuilder::read(&mut variables, &flags)?;
+    let mut settings = ZooCfgBuilder::read(&mut variables)?;
+    confluent::read(&mut variables, &mut settings)?;
+    settings.finish(&mut variables, &flags)?;
     if let Some(jaas) = logins::jaas(&mut variables, &mut settings)? {
         let file = directory.join("jaas.conf");
         write(&file, &jaas)?;
         settings.set_default("java.security.auth.login.config", &file.display().to_string());
+    }
+    let mut warnings = variables.check_unused()?;
+    if flags.contains("-Dzookeeper.requireClientAuthScheme=") {
+        let message = "no version of Apache ZooKeeper reads it; sessionRequireClientSASLAuth=true requires a login";
+        warnings.push(warning("requireClientAuthScheme", message));
     }
     let mut created = Vec::new();
     let mut config = load(&directory.join(CONFIG_FILE), &settings, id, &flags, &mut created).inspect_err(|_| {
@@ -68,7 +93,7 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
             let _ = fs::remove_file(file);
         }
     })?;
-    config.warnings.splice(..0, variables.unused_warnings());
+    config.warnings.splice(..0, warnings);
     Ok(config)
 }
 
@@ -88,7 +113,8 @@ fn load(
     create(file, &text)?;
     let contents = fs::read(file).map_err(|source| ConfigError::Read { file: file.to_owned(), source })?;
     // Parse errors are reported below, when the configuration is loaded.
-    if let Some(data_dir) = properties::parse(&contents).unwrap_or_default().iter().rfind(|it| it.key == "dataDir") {
+    let entries = properties::parse(&contents).unwrap_or_default();
+    if let Some(data_dir) = entries.iter().rfind(|it| it.key == "dataDir") {
         create(&Path::new(&data_dir.value).join("myid"), &format!("{}\n", id.unwrap_or(1)))?;
     }
     let mut config = ServerConfig::from_args_and_flags(&[file.display().to_string()], flags)?;
@@ -99,10 +125,32 @@ fn load(
         )));
     }
     if settings.is_customised() && contents != text.as_bytes() {
+        check_existing_file(file, &entries, settings, &config)?;
         let message = format!("{} exists, so the settings in these variables are not applied", file.display());
         config.warnings.push(warning("ZOO_*", &message));
     }
     Ok(config)
+}
+
+/// Fails if an existing `zoo.cfg` would make the server ignore a member list or a security setting in the variables.
+/// A different member list is accepted, because `reconfig` changes it.
+fn check_existing_file(
+    file: &Path,
+    entries: &[PropertyEntry],
+    settings: &ZooCfgBuilder,
+    config: &ServerConfig,
+) -> Result<(), ConfigError> {
+    let ignored = if settings.member_count() > 1 && !config.is_distributed() {
+        Some("the member list")
+    } else {
+        settings.unapplied_security_key(entries)
+    };
+    let Some(ignored) = ignored else { return Ok(()) };
+    Err(contradiction(format!(
+        "{} exists and does not have {ignored} as the variables set it: edit the file, delete it to have it written \
+         again, or remove the variables",
+        file.display()
+    )))
 }
 
 /// Writes `file` atomically and makes it readable by its owner only, because it may contain passwords.

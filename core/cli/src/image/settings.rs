@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use menagerie_core::properties::PropertyEntry;
 use menagerie_core::server::config::ConfigError;
 
 use super::variables::{EnvVariables, contradiction, split_list};
@@ -53,6 +54,10 @@ const DEFAULTS: [(&str, &str); 7] = [
 /// that image does not start with an empty tree.
 const BITNAMI_VOLUME: &str = "/bitnami/zookeeper";
 
+/// Prefixes of the keys that configure encryption or authentication.
+const SECURITY_KEYS: [&str; 7] =
+    ["ssl", "secureClientPort", "authProvider.", "sessionRequire", "enforce.auth.", "quorum.auth.", "java.security."];
+
 /// The keys and values of the `zoo.cfg` being generated.
 #[derive(Default)]
 pub(super) struct ZooCfgBuilder {
@@ -61,8 +66,8 @@ pub(super) struct ZooCfgBuilder {
 }
 
 impl ZooCfgBuilder {
-    /// Consumes the variables that map to keys. A default is not applied to a key that the JVM `flags` set.
-    pub(super) fn read(variables: &mut EnvVariables, flags: &str) -> Result<Self, ConfigError> {
+    /// Consumes the variables that map to single keys.
+    pub(super) fn read(variables: &mut EnvVariables) -> Result<Self, ConfigError> {
         let mut settings = ZooCfgBuilder::default();
         for (key, names) in VALUES {
             settings.set(key, variables.take(names)?);
@@ -77,12 +82,31 @@ impl ZooCfgBuilder {
             settings.set("metricsProvider.className", Some(provider));
             settings.set("metricsProvider.httpPort", variables.take(&["ZOO_PROMETHEUS_METRICS_PORT_NUMBER"])?);
         }
-        settings.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
-        for name in variables.names_with_prefix("ZOO_CFG_") {
-            settings.set(&name.replace('_', "."), variables.take(&[&format!("ZOO_CFG_{name}")])?);
-        }
-        settings.apply_defaults(flags);
         Ok(settings)
+    }
+
+    /// Consumes the `ZOO_CFG_*` variables, which override all others, and then applies the defaults. A default is not
+    /// applied to a key that the JVM `flags` set.
+    pub(super) fn finish(&mut self, variables: &mut EnvVariables, flags: &str) -> Result<(), ConfigError> {
+        self.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
+        for name in variables.names_with_prefix("ZOO_CFG_") {
+            self.set(&name.replace('_', "."), variables.take(&[&format!("ZOO_CFG_{name}")])?);
+        }
+        self.apply_defaults(flags);
+        Ok(())
+    }
+
+    /// Returns the number of `server.N` keys.
+    pub(super) fn member_count(&self) -> usize {
+        self.listed_servers().count()
+    }
+
+    /// Returns the first security key that has another value, or none, in the entries of an `existing` file.
+    pub(super) fn unapplied_security_key(&self, existing: &[PropertyEntry]) -> Option<&str> {
+        self.values.iter().find_map(|(key, value)| {
+            let is_applied = existing.iter().rfind(|it| it.key == *key).is_some_and(|it| it.value == value.trim());
+            (!is_applied && SECURITY_KEYS.iter().any(|start| key.starts_with(start))).then_some(key.as_str())
+        })
     }
 
     /// Returns whether any key was set by a variable rather than by a default.
@@ -199,7 +223,7 @@ impl ZooCfgBuilder {
 /// Formats the settings as a Java properties file.
 impl fmt::Display for ZooCfgBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# Written from the ZOO_* variables. Delete it to have it written again.")?;
+        writeln!(f, "# Generated from environment variables. Delete this file to regenerate it.")?;
         for (key, value) in &self.values {
             write!(f, "{key}=")?;
             for unit in value.encode_utf16() {

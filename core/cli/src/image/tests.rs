@@ -117,6 +117,60 @@ fn errors_name_the_variable() {
     }
 }
 
+/// Regression test: Confluent's variables were ignored, which gave standalone servers without a login.
+#[test]
+fn confluent_variables_give_an_ensemble_that_requires_a_login() {
+    let home = tempdir().unwrap();
+    fs::write(home.path().join("users"), "Server { x.DigestLoginModule required user_a=\"b\"; };").unwrap();
+    let variables = "ZOOKEEPER_SERVER_ID=2|ZOOKEEPER_SERVERS=a:1:2;b:1:2;c:1:2|ZOOKEEPER_CLIENT_PORT=22181|\
+                     ZOOKEEPER_AUTH_PROVIDER_SASL=org.apache.zookeeper.server.auth.SASLAuthenticationProvider|\
+                     KAFKA_OPTS=-Djava.security.auth.login.config=~/users \
+                     -Dzookeeper.sessionRequireClientSASLAuth=true";
+    let config = configured(&home, variables).unwrap();
+    assert_eq!(config.warnings, []);
+    assert_eq!((config.server_id, config.init_limit_ticks), (Some(2), Some(10)));
+    assert_eq!(config.client_address, "0.0.0.0:22181".parse().ok());
+    assert_eq!(config.auth.enforced_schemes, ["sasl"]);
+    assert_eq!(config.ensemble.unwrap().participant_count(), 3);
+
+    let secure = fresh("ZOOKEEPER_SECURE_CLIENT_PORT=2182|ZOOKEEPER_SSL_QUORUM_KEYSTORE_LOCATION=/k.jks");
+    assert!(secure.client_address.is_none() && secure.tls.members.key_store.is_some());
+}
+
+/// Regression test: the variable was ignored, so a health check that sends `ruok` never passed.
+#[test]
+fn confluent_variable_sets_the_four_letter_whitelist() {
+    let words = |variables| fresh(variables).four_letter_words;
+    assert_eq!(words("ZOOKEEPER_4LW_COMMANDS_WHITELIST=ruok"), words("ZOO_4LW_COMMANDS_WHITELIST=ruok"));
+}
+
+#[test]
+fn variables_that_kubernetes_injects_have_no_effect() {
+    let config = fresh(
+        "ZOOKEEPER_PORT=tcp://10.0.0.1:2181|ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.2:2181|\
+         ZOOKEEPER_SERVICE_HOST=10.0.0.1|ZOOKEEPER_SERVICE_PORT_TLS=2281|ZOOKEEPER_TLS_PORT_2281_TCP_ADDR=10.0.0.3",
+    );
+    assert_eq!((config.client_address, config.tick_time_ms), ("0.0.0.0:2181".parse().ok(), 2000));
+}
+
+#[test]
+fn member_list_or_security_setting_is_never_ignored() {
+    let home = tempdir().unwrap();
+    configured(&home, "ZOOKEEPER_SASL_ENABLED=false|ZOO_TLS_PORT_NUMBER=3181").unwrap();
+    for (variables, words) in [
+        ("ZOOKEEPER_PEERS=a:1:2", "ZOOKEEPER_PEERS looks like"),
+        ("ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl", "would have no effect"),
+        ("ZOO_TLS_CLIENT_ENABLED=yes", "would have no effect"),
+        ("ZOOKEEPER_SERVERS=a:1:2;b:1:2", "needs ZOOKEEPER_SERVER_ID"),
+        ("ZOOKEEPER_SERVERS_FILE=~/servers", "needs ZOOKEEPER_SERVER_ID"),
+        ("ZOO_SERVERS=a:1:2,b:1:2,c:1:2", "does not have the member list"),
+        ("ZOOKEEPER_SSL_QUORUM=true", "does not have sslQuorum"),
+    ] {
+        let error = configured(&home, variables).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
 #[test]
 fn the_book_lists_each_variable_with_its_key() {
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../book/src/reference/image.md")).unwrap();

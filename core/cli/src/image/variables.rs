@@ -1,5 +1,5 @@
-//! Reads the environment variables of the official ZooKeeper image and of Bitnami's image. The value of `NAME` can also
-//! be read from the file that `NAME_FILE` names.
+//! Reads the environment variables of the official ZooKeeper image, of Bitnami's and of Confluent's. The value of
+//! `NAME` can also be read from the file that `NAME_FILE` names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,8 +8,29 @@ use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 const ORIGIN: &str = "environment";
 
-/// Variables of the official and Bitnami images that do not apply to Menagerie and are ignored without a warning.
-const IGNORED: [&str; 5] = ["ZOO_HEAP_SIZE", "ZOO_LOG_DIR", "ZOO_LOG4J_PROP", "ZOO_FIPS_MODE", "ZOO_HC_TIMEOUT"];
+/// Variables of the other images that do not apply to Menagerie and are ignored without a warning.
+const IGNORED: &[&str] = &[
+    "ZOO_HEAP_SIZE",
+    "ZOO_LOG_DIR",
+    "ZOO_LOG4J_PROP",
+    "ZOO_FIPS_MODE",
+    "ZOO_HC_TIMEOUT",
+    "ZOOKEEPER_TRACE_FILE",
+    "ZOOKEEPER_CLIENT_CNXN_SOCKET",
+    "ZOOKEEPER_SERVER_CNXN_SOCKET",
+    "ZOOKEEPER_SERVER_CNXN_FACTORY",
+    "ZOOKEEPER_LOG4J_LOGGERS",
+    "ZOOKEEPER_TOOLS_LOG4J_LOGLEVEL",
+];
+
+/// Parts of a name that mark a variable as a member list or a security setting.
+const CRITICAL_WORDS: &[&str] = &[
+    "SERVERS", "SERVER.", "PEERS", "MEMBERS", "SSL", "TLS", "SECUR", "AUTH", "SASL", "JAAS", "KERBEROS", "ACL",
+    "PASSWORD",
+];
+
+/// Prefixes of Bitnami's variables that apply only if a switch such as `ZOO_ENABLE_AUTH` is on.
+const SWITCHED_PREFIXES: [&str; 4] = ["ZOO_TLS_", "ZOO_SERVER_PASSWORDS", "ZOO_CLIENT_", "ZOO_QUORUM_"];
 
 /// The environment variables that have not been consumed yet. An empty value counts as unset.
 pub(super) struct EnvVariables(BTreeMap<String, String>);
@@ -21,7 +42,14 @@ impl EnvVariables {
     }
 
     pub(super) fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        EnvVariables(variables.into_iter().filter(|(_, value)| !value.is_empty()).collect())
+        EnvVariables(
+            variables.into_iter().filter(|(name, value)| !value.is_empty() && !is_service_link(name, value)).collect(),
+        )
+    }
+
+    /// Returns whether `name` or `NAME_FILE` is set and has not been consumed.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name) || self.0.contains_key(&format!("{name}_FILE"))
     }
 
     /// Removes and returns the value of a variable with the aliases `names`. Fails if the aliases have different
@@ -55,11 +83,14 @@ impl EnvVariables {
     }
 
     pub(super) fn server_id(&mut self) -> Result<Option<u8>, ConfigError> {
-        self.parse(&["ZOO_MY_ID", "ZOO_SERVER_ID"], "a number from 0 to 254", |value| value.parse().ok())
+        self.parse(&["ZOOKEEPER_SERVER_ID", "ZOO_MY_ID", "ZOO_SERVER_ID"], "a number from 0 to 254", |value| {
+            value.parse().ok()
+        })
     }
 
     pub(super) fn log_level(&mut self) -> Result<&'static str, ConfigError> {
-        let level = self.parse(&["ZOO_LOG_LEVEL"], "OFF, ERROR, WARN, INFO, DEBUG or TRACE", |value| match value {
+        let names = ["ZOOKEEPER_LOG4J_ROOT_LOGLEVEL", "ZOO_LOG_LEVEL"];
+        let level = self.parse(&names, "OFF, ERROR, WARN, INFO, DEBUG or TRACE", |value| match value {
             "all" => Some("trace"),
             "fatal" => Some("error"),
             _ => ["off", "error", "warn", "info", "debug", "trace"].into_iter().find(|level| *level == value),
@@ -73,10 +104,25 @@ impl EnvVariables {
         rests.map(|rest| rest.trim_end_matches("_FILE").to_owned()).collect()
     }
 
-    /// Returns a warning for each `ZOO_*` variable that was not consumed.
-    pub(super) fn unused_warnings(&self) -> Vec<ConfigWarning> {
-        let left = self.0.keys().filter(|name| name.starts_with("ZOO_") && !IGNORED.contains(&name.as_str()));
-        left.map(|name| warning(name, "ignored: unknown variable, or its feature is disabled")).collect()
+    /// Returns a warning for each `ZOO_*` and `ZOOKEEPER_*` variable that was not consumed.
+    ///
+    /// # Errors
+    /// Fails if such a variable looks like a member list or a security setting.
+    pub(super) fn check_unused(&self) -> Result<Vec<ConfigWarning>, ConfigError> {
+        let mut warnings = Vec::new();
+        for (name, value) in &self.0 {
+            if !is_server_variable(name) || IGNORED.contains(&name.as_str()) {
+                continue;
+            }
+            if is_critical(name, value) {
+                return Err(contradiction(format!(
+                    "{name} looks like a member list or a security setting, but would have no effect: correct its \
+                     name or remove it; ZOO_CFG_EXTRA sets any key of zoo.cfg"
+                )));
+            }
+            warnings.push(warning(name, "ignored: unknown variable, or its feature is disabled"));
+        }
+        Ok(warnings)
     }
 
     fn parse<T>(
@@ -90,6 +136,28 @@ impl EnvVariables {
         let (origin, key, allowed) = (ORIGIN.to_owned(), names.join(" or "), allowed.to_owned());
         parsed.map(Some).ok_or(ConfigError::BadValue { origin, key, value, allowed })
     }
+}
+
+fn is_server_variable(name: &str) -> bool {
+    name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_")
+}
+
+/// Returns whether Kubernetes injected this variable to describe a service. A service named `zookeeper-client` gives
+/// every pod `ZOOKEEPER_CLIENT_PORT=tcp://…`, for example.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let has_port_number = name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    let is_address = name.ends_with("_PORT") && value.contains("://");
+    let is_service =
+        name.starts_with("ZOOKEEPER_SERVICE_") || name.ends_with("_SERVICE_HOST") || name.contains("_SERVICE_PORT");
+    has_port_number || is_address || is_service
+}
+
+/// Returns whether ignoring this variable could leave the server without its ensemble or its protection.
+fn is_critical(name: &str, value: &str) -> bool {
+    let is_off = ["false", "no", "0", "none"].iter().any(|off| value.trim().eq_ignore_ascii_case(off));
+    let is_switched_off = SWITCHED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !name.contains("ENABLE");
+    let is_member = name.rsplit_once("_SERVER_").is_some_and(|(_, id)| id.parse::<u8>().is_ok());
+    !is_off && !is_switched_off && (is_member || CRITICAL_WORDS.iter().any(|word| name.contains(word)))
 }
 
 /// Splits a list in Bitnami's format, which is separated by commas, semicolons or whitespace.

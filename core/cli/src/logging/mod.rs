@@ -1,10 +1,14 @@
 //! Sets up the `tracing` subscriber: the regular log on standard error, and the audit log.
 
 mod audit_text;
+mod escape;
+mod rate_limit;
 
 use std::io::{self, IsTerminal};
 
 use menagerie_core::server::config::{AuditConfig, AuditFormat};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tracing_appender::rolling::{InitError, RollingFileAppender, Rotation};
 use tracing_subscriber::filter::{EnvFilter, FilterExt, LevelFilter, Targets, filter_fn};
 use tracing_subscriber::fmt::{self, MakeWriter};
@@ -13,6 +17,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry};
 
 use audit_text::AuditTextFormatter;
+use escape::EscapedFields;
+use rate_limit::RateLimitedFormatter;
 
 /// The format of the log on standard error: human-readable text, or one JSON object per line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -57,8 +63,13 @@ fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
     let filter = filter.and(filter_fn(|metadata| metadata.target() != AuditConfig::TARGET));
     let layer = fmt::layer().with_writer(io::stderr);
     match format {
-        LogFormat::Text => layer.with_ansi(io::stderr().is_terminal()).with_filter(filter).boxed(),
-        LogFormat::Json => layer.json().with_filter(filter).boxed(),
+        LogFormat::Text => {
+            let layer = layer.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields);
+            layer.map_event_format(|inner| RateLimitedFormatter::new(inner, false)).with_filter(filter).boxed()
+        }
+        LogFormat::Json => {
+            layer.json().map_event_format(|inner| RateLimitedFormatter::new(inner, true)).with_filter(filter).boxed()
+        }
     }
 }
 
@@ -68,6 +79,9 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
         let format = if log == LogFormat::Json { AuditFormat::Json } else { audit.format };
         return Ok(audit_layer(format, io::stderr));
     };
+    // The appender creates a file every day and has no option for its mode, so the umask must exclude other users.
+    let inherited = umask(Mode::RWXO);
+    umask(inherited | Mode::RWXO);
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);

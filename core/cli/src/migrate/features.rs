@@ -26,21 +26,14 @@ fn is_custom_provider(provider: &str) -> bool {
     !provider.starts_with("org.apache.zookeeper.server.auth.")
 }
 
-fn is_positive(value: &str) -> bool {
-    value.parse::<i64>().is_ok_and(|number| number > 0)
-}
-
 #[rustfmt::skip]
 const FEATURES: &[IncompatibleFeature] = &[
     IncompatibleFeature { key: "authProvider.*", is_enabled: is_custom_provider, severity: Blocker,
         description: "Menagerie does not support custom authentication providers (only digest, ip, sasl and x509)",
         remedy: "change the affected ACLs to a supported scheme, and give the clients matching credentials" },
-    IncompatibleFeature { key: "observerMasterPort", is_enabled: is_positive, severity: Blocker,
-        description: "observers may sync from a follower, which Menagerie followers do not support",
-        remedy: "remove observerMasterPort, so that observers connect to the leader" },
     IncompatibleFeature { key: "localSessionsEnabled", is_enabled: is_true, severity: Warning,
-        description: "Menagerie does not support local sessions and makes every session global",
-        remedy: "none required; each new client session will cost a write" },
+        description: "local sessions end when their member is replaced or a leader is elected, as in any rolling restart",
+        remedy: "keep the setting on every member, and check that clients open a new session after an expiry" },
     IncompatibleFeature { key: "metricsProvider.className", is_enabled: is_set, severity: Warning,
         description: "Menagerie exports Prometheus metrics without jvm_*, and loads no other metrics provider",
         remedy: "change heap alerts to use process_resident_memory_bytes" },
@@ -76,8 +69,8 @@ mod tests {
     fn only_enabled_features_are_reported() {
         let key = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let keys = [
-            key("observerMasterPort", "0"),
-            key("observerMasterPort", "2191"),
+            key("admin.enableServer", "false"),
+            key("admin.enableServer", "true"),
             key("localSessionsEnabled", "TRUE"),
             key("sslQuorum", "true"),
             key("secureClientPort", "2281"),
@@ -87,7 +80,7 @@ mod tests {
         ];
         let found: Vec<_> = find_incompatible(&keys).map(|(severity, key, ..)| (severity, key)).collect();
         assert_eq!(found.len(), 3, "{found:?}");
-        assert_eq!(found.first(), Some(&(Blocker, "observerMasterPort=2191".to_owned())));
+        assert_eq!(found.first(), Some(&(Warning, "admin.enableServer=true".to_owned())));
         assert!(is_known("authProvider.sasl") && !is_known("tickTime"));
     }
 }

@@ -1,6 +1,8 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
+use menagerie_core::server::config::SessionSecretMode;
+
 use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, LocalMemberInfo};
@@ -309,6 +311,14 @@ impl FindingCollector {
             );
         }
         if goal == ServerImplementation::Apache {
+            let passwords = &local.config.auth.session_passwords;
+            if passwords.secret.is_some() && passwords.mode != SessionSecretMode::Accept {
+                self.add_blocker(
+                    Some(id),
+                    "ZooKeeper cannot resume sessions whose passwords come from session.secretFile".to_owned(),
+                    "restart the members one at a time with session.secretMode=issue, and again with accept",
+                );
+            }
             return;
         }
         for (severity, key, description, remedy) in features::find_incompatible(&local.keys) {

@@ -70,7 +70,7 @@ impl MigrationReporter {
     pub(super) fn finished(self, plan: &MigrationPlan) {
         let remaining: Vec<_> = plan.steps.iter().map(|step| step.id).collect();
         let to_text = || match remaining.first() {
-            None => format!("All members run {}.", plan.goal),
+            None => format!("All members run {}.{}", plan.goal, text::last_step(plan.goal)),
             Some(id) => format!("The members of this host run {}. Next: server.{id}, on its host.", plan.goal),
         };
         self.emit(to_text, || json!({ "event": "done", "remaining": remaining }));

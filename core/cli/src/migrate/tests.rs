@@ -108,6 +108,16 @@ fn plan_resumes_a_partial_migration() {
 }
 
 #[test]
+fn finished_migration_points_to_the_session_secret() {
+    let mut survey = healthy();
+    assert!(!full_report(&survey, ServerImplementation::Apache).contains("session.secretFile"));
+    for id in 1..=4 {
+        server_info_mut(&mut survey, id).implementation = ServerImplementation::Menagerie;
+    }
+    assert!(full_report(&survey, ServerImplementation::Menagerie).contains("session.secretFile"));
+}
+
+#[test]
 fn unhealthy_ensemble_reports_blockers() {
     let mut survey = healthy();
     survey.members.get_mut(&3).unwrap().state =
@@ -115,7 +125,7 @@ fn unhealthy_ensemble_reports_blockers() {
     server_info_mut(&mut survey, 1).mntr.as_mut().unwrap().digest_mismatches = Some(3);
     server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
     server_info_mut(&mut survey, 4).digests = None;
-    survey.local.get_mut(&1).unwrap().keys = vec![("observerMasterPort".to_owned(), "2191".to_owned())];
+    survey.local.get_mut(&1).unwrap().keys = vec![("authProvider.2".to_owned(), "org.example.Badges".to_owned())];
     survey.local.get_mut(&1).unwrap().disk.free_bytes = Some(1 << 20);
     assert_golden("in_the_way.txt", &full_report(&survey, ServerImplementation::Menagerie));
 }

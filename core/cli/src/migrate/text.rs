@@ -72,7 +72,7 @@ pub(super) fn plan(plan: &MigrationPlan, survey: &EnsembleSurvey) -> String {
     let mut text = String::new();
     let goal = plan.goal;
     if plan.steps.is_empty() {
-        let _ = writeln!(text, "All members already run {goal}: nothing to do.");
+        let _ = writeln!(text, "All members already run {goal}: nothing to do.{}", last_step(goal));
         return text;
     }
     let _ = writeln!(
@@ -89,6 +89,16 @@ pub(super) fn plan(plan: &MigrationPlan, survey: &EnsembleSurvey) -> String {
     }
     let _ = writeln!(text, "\n{}", digest_summary(survey));
     text
+}
+
+/// Returns the advice, starting on a new line, for an ensemble whose members all run `goal`.
+pub(super) fn last_step(goal: ServerImplementation) -> &'static str {
+    if goal == ServerImplementation::Menagerie {
+        "\nUntil you set session.secretFile, session passwords can be computed from session ids, as in ZooKeeper.\n\
+         Set it once you do not expect to roll back: see \"Protecting sessions\" in the book's chapter Authentication."
+    } else {
+        ""
+    }
 }
 
 fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &MigrationStep) {

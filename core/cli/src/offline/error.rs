@@ -5,6 +5,7 @@ use std::io;
 use menagerie_core::storage;
 
 use super::exit_code;
+use crate::owner::SwitchUserError;
 
 /// An error that stops an offline tool. The messages are written for operators.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +25,12 @@ pub(super) enum OfflineToolError {
     /// Writing to standard output failed.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
+}
+
+impl From<SwitchUserError> for OfflineToolError {
+    fn from(error: SwitchUserError) -> Self {
+        OfflineToolError::Refused(error.to_string())
+    }
 }
 
 impl OfflineToolError {

@@ -8,6 +8,7 @@ use menagerie_core::storage::{Disk, Error, LogReader, RealDisk, TxnLog, TxnLogOp
 
 use super::options::FixChecksumsOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
+use crate::owner::{self, DirectoryOwner};
 
 /// The copy is flushed and fsynced after this many bytes.
 const BATCH_BYTES: u64 = 4 << 20;
@@ -15,6 +16,7 @@ const BATCH_BYTES: u64 = 4 << 20;
 /// Writes the copy and prints every transaction whose checksum was wrong.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptions) -> OfflineToolResult {
     let (disk, dir) = (Arc::new(RealDisk), &options.output);
+    owner::switch_to(DirectoryOwner::of(dir))?;
     disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
     if let Some((_, path)) = log_files(disk.as_ref(), dir)?.pop() {
         return Err(OfflineToolError::Refused(format!(

@@ -15,6 +15,7 @@ use menagerie_core::wire::Zxid;
 use super::chunks::NonZeroChunkReader;
 use super::options::LogTruncateOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, open_files, source};
+use crate::owner::{self, DirectoryOwner};
 
 const ZEROS: [u8; 4096] = [0; 4096];
 
@@ -57,6 +58,9 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     print_plan(tool.out, &plan, backup.as_deref(), options.dry_run)?;
     if !options.dry_run {
         tool.out.flush()?;
+        // Only the backup consists of new files. Stay root if the backup is in a directory of another user.
+        let backup_owner = backup.as_deref().and_then(DirectoryOwner::of).map(|owner| owner.uid);
+        owner::switch_to(DirectoryOwner::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
         forget_history(&RealDisk, &snap_dir)?;
         execute(&plan, backup.as_deref())?;
         writeln!(tool.out, "the last transaction is now {}", options.to)?;

@@ -199,6 +199,12 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("you need write permission on /zookeeper/config; `addauth` adds credentials".to_owned());
         }
+        ErrorCode::BadArguments if matches!(command, ShellCommand::Reconfig(_)) => {
+            return Some("the leader logs the reason: search its log for `reconfig request rejected`".to_owned());
+        }
+        ErrorCode::EphemeralOnLocalSession => {
+            return Some("the servers need localSessionsUpgradingEnabled=true in their zoo.cfg".to_owned());
+        }
         ErrorCode::Unimplemented if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("this server is standalone, so it has no membership to change".to_owned());
         }

@@ -124,7 +124,8 @@ impl Client {
     /// - NOAUTH without write permission on `/zookeeper/config`.
     /// - BADVERSION if the expected version does not match.
     /// - BADARGUMENTS if too few participants would remain, or a member has no client address.
-    /// - NEWCONFIGNOQUORUM if too few of the new members are connected to the leader.
+    /// - NEWCONFIGNOQUORUM if too few of the new members are connected to the leader. Menagerie also requires
+    ///   this of every server that gains a vote.
     /// - RECONFIGINPROGRESS if another change is in progress.
     pub fn reconfigure(&self, change: &ReconfigBuilder) -> Call<(EnsembleConfig, Stat)> {
         self.write(OpCode::Reconfig, CONFIG_PATH, change.record(), decode_config)

@@ -212,7 +212,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteSearch::begin(now));
         self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
-        if self.can_extend_validity() {
+        // A server that requires authentication renews the session only once it has the credentials. The reply to
+        // them extends the validity.
+        if self.can_extend_validity() && (!is_reconnect || self.auths.is_empty()) {
             self.valid_until = Some(sent_at + self.timeout);
         }
         self.restore_auth_and_watches(now);

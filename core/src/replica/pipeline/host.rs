@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::pending::PipelinedRequest;
 use crate::replica::read::ReadContext;
-use crate::wire::{Id, OpCode, Zxid};
+use crate::wire::{ErrorCode, Id, OpCode, Zxid};
 
 /// A message from the replica to one connection. Frames include their length prefix.
 #[derive(Clone, Debug)]
@@ -90,6 +90,11 @@ pub trait PipelineHost {
         true
     }
 
+    /// Returns true if writes are checked against the local tree's ACLs before they are dispatched.
+    fn checks_acls_eagerly(&self) -> bool {
+        false
+    }
+
     /// Returns true if the server as a whole has too many outstanding requests.
     fn is_overloaded(&self) -> bool {
         false
@@ -108,8 +113,8 @@ pub trait PipelineHost {
     /// triggered. `tag` is `None` if the read did not have to wait.
     fn on_read(&mut self, _xid: i32, _op: OpCode, _zxid: Zxid, _frames: &[u8], _tag: Option<&Self::Tag>) {}
 
-    /// Called before a write is rejected with `THROTTLEDOP`.
-    fn on_throttled(&mut self, _tag: &Self::Tag) {}
+    /// Called before a write is rejected with `code` instead of being dispatched.
+    fn on_refused(&mut self, _tag: &Self::Tag, _code: ErrorCode) {}
 
     /// Called after a rejection or an authentication reply is added to the output.
     fn on_local_reply(&mut self) {}

@@ -16,6 +16,7 @@
 //! *iteration* creates a [`LazyTreeGuard`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`] for
 //! each received frame, drops that guard, and then sends the output and the dispatched requests.
 
+mod eager_acl;
 mod host;
 mod pending;
 #[cfg(test)]
@@ -144,6 +145,11 @@ impl<T> RequestPipeline<T> {
                 return SubmitOutcome::Accepted;
             }
             (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, SubmitOutcome::Accepted),
+            (RequestRoute::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
+                let tag = host.tag(Some(op), &mut body);
+                self.refuse(host, view, xid, &tag, ErrorCode::NoAuth);
+                return SubmitOutcome::Accepted;
+            }
             (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, SubmitOutcome::Accepted),
             _ if self.pending.is_empty() || host.planted_bug() == Some(PipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
@@ -253,8 +259,7 @@ impl<T> RequestPipeline<T> {
                     self.serve_read(host, view, request.xid, op, &request.body, Some(&request.tag));
                 }
                 (RequestState::Throttled, _) => {
-                    host.on_throttled(&request.tag);
-                    self.reply(host, request.xid, view.tree().last_zxid(), ErrorCode::ThrottledOp, |_| {});
+                    self.refuse(host, view, request.xid, &request.tag, ErrorCode::ThrottledOp);
                 }
                 _ => self.reject_unknown(host, request.xid),
             }
@@ -318,6 +323,34 @@ impl<T> RequestPipeline<T> {
         }
         self.has_walked_subtree |= matches!(op, OpCode::GetAllChildrenNumber | OpCode::GetEphemerals);
         host.on_read(xid, op, tree.last_zxid(), self.output.get(start..).unwrap_or_default(), tag);
+    }
+
+    /// Returns true if `enableEagerACLCheck` rejects a write. A write behind a pending request is left to the leader,
+    /// because that request may change the ACL.
+    fn is_denied_eagerly(
+        &mut self,
+        host: &mut impl PipelineHost<Tag = T>,
+        view: &mut LazyTreeGuard<'_>,
+        op: OpCode,
+        body: &Bytes,
+    ) -> bool {
+        host.checks_acls_eagerly()
+            && self.pending.is_empty()
+            && self.catch_up(host, view)
+            && eager_acl::denies(view.tree(), host.caller(), op, body)
+    }
+
+    /// Answers a write with `code` instead of dispatching it.
+    fn refuse(
+        &mut self,
+        host: &mut impl PipelineHost<Tag = T>,
+        view: &mut LazyTreeGuard<'_>,
+        xid: i32,
+        tag: &T,
+        code: ErrorCode,
+    ) {
+        host.on_refused(tag, code);
+        self.reply(host, xid, view.tree().last_zxid(), code, |_| {});
     }
 
     fn reject_unknown(&mut self, host: &mut impl PipelineHost<Tag = T>, xid: i32) {

@@ -4,6 +4,7 @@
 mod data_limit;
 mod digests;
 mod ensemble;
+mod local_sessions;
 mod nulls;
 mod read_only;
 mod reads;
@@ -638,7 +639,7 @@ fn acls_in_a_multi_share_one_size_limit() {
     assert_eq!(results[1][3], MultiResult::Error { err: ErrorCode::InvalidAcl.code() });
 }
 
-/// A hard limit rejects writes only with `enforceQuota`, and pending proposals do not count towards usage.
+/// A hard limit rejects writes only with `enforceQuota`. The earlier operations of a multi count as usage.
 #[test]
 fn hard_quota_rejects_writes_only_when_enforced() {
     for (enforced, expected) in [(true, ErrorCode::QuotaExceeded), (false, ErrorCode::Ok)] {
@@ -659,7 +660,8 @@ fn hard_quota_rejects_writes_only_when_enforced() {
         ];
         let (header, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
         assert_eq!((header.err, MultiResponse::from_bytes(&body).unwrap().results.len()), (0, 2));
-        assert!(member.shared.tree().node("/p/b").is_some(), "each create is checked against the applied usage only");
+        assert_eq!(member.shared.tree().node("/p/a").is_none(), enforced);
+        assert_eq!(err(&member.call(session, OpCode::Create, &create("/p/fits", 0))), ErrorCode::Ok);
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/p/c", 0))), expected);
     }
 }

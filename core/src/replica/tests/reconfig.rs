@@ -151,6 +151,7 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
         (joining("server.x=d:1:2;2181"), "a number after `server.`"),
         (replacing("server.1=a:1:2;1,foo"), "instead of `foo`"),
         (leaving("x"), "cannot remove `x`: not a numeric server id"),
+        (joining("server.4=d:1:2;2181"), "server.4 would vote, but has not synced"),
         (leaving("1,2"), "1 voters would be left, but at least 2"),
     ] {
         let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;

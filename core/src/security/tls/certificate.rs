@@ -71,6 +71,11 @@ impl<'a> ParsedCertificate<'a> {
         self.0.validity().not_before.timestamp() <= seconds(now)
     }
 
+    /// Returns the end of the validity period, in seconds since the Unix epoch.
+    pub(super) fn not_after_s(&self) -> i64 {
+        self.0.validity().not_after.timestamp()
+    }
+
     pub(super) fn has_expired(&self, now: UnixTime) -> bool {
         ASN1Time::from_timestamp(seconds(now)).is_ok_and(|now| self.0.validity().not_after < now)
     }

@@ -43,6 +43,13 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Pro
     if let Some(name) = name.strip_prefix("trustStore.") {
         return set_store(&mut config.trust_store, name, value);
     }
+    // These two stores were added by ZOOKEEPER-5070.
+    if let Some(name) = name.strip_prefix("client.keyStore.") {
+        return set_store(&mut config.client_key_store, name, value);
+    }
+    if let Some(name) = name.strip_prefix("server.trustStore.") {
+        return set_store(&mut config.server_trust_store, name, value);
+    }
     match name {
         // `enabledProtocols` takes precedence over `protocol`, in either order.
         "protocol" if config.versions.is_empty() => config.versions = versions(value)?,
@@ -187,6 +194,8 @@ mod tests {
         let expected = TlsConfig {
             key_store: Some(key_store),
             trust_store: Some(CertificateStore::file("/t.jks")),
+            client_key_store: Some(CertificateStore::file("/c.p12")),
+            server_trust_store: Some(CertificateStore::file("/s.jks")),
             revoked: Some("/crl.pem".into()),
             versions: vec![TlsVersion::V1_2],
             cipher_suites: vec!["A".into(), "B".into()],
@@ -201,6 +210,8 @@ mod tests {
             ("keyStore.passwordPath", "/pw"),
             ("keyStore.type", "pkcs12"),
             ("trustStore.location", "/t.jks"),
+            ("client.keyStore.location", "/c.p12"),
+            ("server.trustStore.location", "/s.jks"),
             ("crlFile", "/crl.pem"),
             ("enabledProtocols", "TLSv1.2,TLSv1.1"),
             ("protocol", "TLSv1.3"),

@@ -20,6 +20,8 @@ mod build;
 #[cfg(feature = "tls")]
 mod certificate;
 #[cfg(feature = "tls")]
+mod expiry;
+#[cfg(feature = "tls")]
 mod failure;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
@@ -45,6 +47,8 @@ pub use error::TlsError;
 pub use settings::{CertificateStore, ClientAuth, StoreLocation, TlsConfig, TlsVersion};
 
 #[cfg(feature = "tls")]
+pub(crate) use expiry::{CertificateExpiry, ExpiryTracker};
+#[cfg(feature = "tls")]
 pub use failure::TlsFailure;
 #[cfg(feature = "tls")]
 pub(crate) use socket::TlsSocket;
@@ -56,5 +60,6 @@ pub use stream::ReloadingConnector;
 pub(crate) use stream::TlsClientStream;
 #[cfg(feature = "tls")]
 pub(crate) use stream::{
-    ReloadingAcceptor, TlsStream, certificate_identity, certificate_matches_peer, peer_certificate,
+    ReloadingAcceptor, TlsStream, certificate_belongs_to_host, certificate_identity, certificate_matches_peer,
+    peer_certificate,
 };

@@ -34,7 +34,7 @@ struct ReloadState<T> {
 
 /// A file's inode, length and modification time, used to detect changes without reading it. The inode detects a
 /// retargeted symlink, which is how Kubernetes updates a secret.
-type FileStamp = Option<(u64, u64, Option<SystemTime>)>;
+pub(super) type FileStamp = Option<(u64, u64, Option<SystemTime>)>;
 
 impl<T: Send + Sync + 'static> ReloadingConfig<T> {
     /// Builds the initial configuration. Blocks on file I/O.
@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> ReloadingConfig<T> {
     }
 }
 
-fn stamps(config: &TlsConfig) -> Vec<FileStamp> {
+pub(super) fn stamps(config: &TlsConfig) -> Vec<FileStamp> {
     build::files(config).iter().map(|file| stamp(file)).collect()
 }
 

@@ -23,6 +23,11 @@ pub struct TlsConfig {
     pub key_store: Option<CertificateStore>,
     /// `trustStore.*`: the certificates of trusted CAs, or of individual trusted peers.
     pub trust_store: Option<CertificateStore>,
+    /// `client.keyStore.*`: replaces `key_store` on outgoing connections, for a CA that issues separate server and
+    /// client certificates.
+    pub client_key_store: Option<CertificateStore>,
+    /// `server.trustStore.*`: replaces `trust_store` on accepted connections.
+    pub server_trust_store: Option<CertificateStore>,
     /// `crlFile`: a PEM file of certificate revocation lists. Lists are never fetched from the network.
     pub revoked: Option<PathBuf>,
     /// `enabledProtocols` or `protocol`: the enabled TLS versions. Empty means TLS 1.3 and 1.2.
@@ -43,6 +48,8 @@ impl Default for TlsConfig {
         TlsConfig {
             key_store: None,
             trust_store: None,
+            client_key_store: None,
+            server_trust_store: None,
             revoked: None,
             versions: Vec::new(),
             cipher_suites: Vec::new(),
@@ -75,6 +82,20 @@ impl TlsConfig {
     pub fn identity_pem(mut self, certificate_and_key: impl Into<Secret>) -> Self {
         self.key_store = Some(CertificateStore::pem(certificate_and_key));
         self
+    }
+
+    /// Returns the settings for outgoing connections, whose `key_store` is the client key store if there is one.
+    #[cfg(feature = "tls")]
+    pub(super) fn for_connecting(&self) -> Self {
+        let own = self.client_key_store.as_ref().filter(|store| store.has_location());
+        TlsConfig { key_store: own.or(self.key_store.as_ref()).cloned(), ..self.clone() }
+    }
+
+    /// Returns the settings for accepted connections, whose `trust_store` is the server trust store if there is one.
+    #[cfg(feature = "tls")]
+    pub(super) fn for_accepting(&self) -> Self {
+        let own = self.server_trust_store.as_ref().filter(|store| store.has_location());
+        TlsConfig { trust_store: own.or(self.trust_store.as_ref()).cloned(), ..self.clone() }
     }
 }
 

@@ -14,13 +14,15 @@ use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, Unbuffered
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+use crate::wire::frame;
+
 /// Buffer space reserved for one read, in bytes. Fits the largest TLS record.
 const READ_BYTES: usize = 18 * 1024;
 /// Maximum number of buffered bytes of an incomplete message. A handshake message has at most 64 KiB.
 const MAX_INCOMPLETE_BYTES: usize = 80 * 1024;
-/// Maximum number of plaintext bytes encrypted per write (four records).
+/// Maximum number of plaintext bytes encrypted at once (four full records). A write takes no further frame after that.
 const MAX_WRITE_BYTES: usize = 64 * 1024;
-/// Upper bound on the bytes that one write adds: the headers and tags of its records, and a preceding key update.
+/// Upper bound on the bytes that one encryption adds: the headers and tags of its records, and a preceding key update.
 const MAX_WRITE_OVERHEAD: usize = 256;
 
 /// An established server-side TLS connection. Reads return plaintext, and written data may stay buffered until the TCP
@@ -32,6 +34,8 @@ pub(crate) struct TlsSocket {
     incoming: BytesMut,
     /// Encrypted records that are not yet written to the TCP socket.
     outgoing: BytesMut,
+    /// The bytes of the current frame that [`Self::try_write_frames`] has yet to accept.
+    frame_bytes_left: usize,
     peer_has_closed: bool,
     /// Set after a TLS error, after which rustls must not be called again.
     has_failed: bool,
@@ -47,8 +51,15 @@ impl TlsSocket {
     ) -> io::Result<Box<Self>> {
         let tls = UnbufferedServerConnection::new(config).map_err(invalid)?;
         let (incoming, outgoing) = (BytesMut::new(), BytesMut::new());
-        let mut socket =
-            Box::new(TlsSocket { tcp, tls, incoming, outgoing, peer_has_closed: false, has_failed: false });
+        let mut socket = Box::new(TlsSocket {
+            tcp,
+            tls,
+            incoming,
+            outgoing,
+            frame_bytes_left: 0,
+            peer_has_closed: false,
+            has_failed: false,
+        });
         while socket.tls.is_handshaking() || socket.has_unsent() {
             let step = if socket.has_unsent() {
                 socket.tcp.writable().await?;
@@ -97,8 +108,38 @@ impl TlsSocket {
             return Ok(0);
         }
         let bytes = &bytes[..bytes.len().min(MAX_WRITE_BYTES)];
-        self.send(bytes.len(), |traffic, buffer| traffic.encrypt(bytes, buffer).map_err(invalid))?;
+        self.send(|traffic, outgoing| encrypt(traffic, bytes, outgoing))?;
         Ok(bytes.len())
+    }
+
+    /// Like [`Self::try_write`] for a sequence of length-prefixed frames, each of which starts a new TLS record. All
+    /// records go out in one system call. `frames` must continue where the previous call stopped.
+    ///
+    /// ZooKeeper frames its messages this way, and Kazoo depends on it: after each message Kazoo polls the TCP socket,
+    /// so it does not notice a second message that is already decrypted.
+    pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
+        self.try_flush()?;
+        if frames.is_empty() {
+            return Ok(0);
+        }
+        let (mut taken, mut frame_bytes_left) = (0, self.frame_bytes_left);
+        self.send(|traffic, outgoing| {
+            // Small frames grow by about a quarter when they are encrypted.
+            outgoing.reserve(frames.len().min(MAX_WRITE_BYTES) / 2 * 3 + MAX_WRITE_OVERHEAD);
+            while taken < frames.len().min(MAX_WRITE_BYTES) {
+                let rest = &frames[taken..];
+                if frame_bytes_left == 0 {
+                    frame_bytes_left = frame::split(rest).next().unwrap_or(rest).len();
+                }
+                let length = frame_bytes_left.min(rest.len()).min(MAX_WRITE_BYTES);
+                encrypt(traffic, &rest[..length], outgoing)?;
+                taken += length;
+                frame_bytes_left -= length;
+            }
+            Ok(())
+        })?;
+        self.frame_bytes_left = frame_bytes_left;
+        Ok(taken)
     }
 
     /// Returns whether buffered ciphertext is waiting to be written to the TCP socket.
@@ -121,7 +162,9 @@ impl TlsSocket {
     /// Sends `close_notify` and returns the TCP stream for the caller to shut down.
     pub(crate) fn close_notify(&mut self) -> &mut TcpStream {
         // Best effort: a peer that is not reading does not get the alert.
-        let _ = self.send(0, |traffic, buffer| traffic.queue_close_notify(buffer).map_err(invalid));
+        let _ = self.send(|traffic, outgoing| {
+            append(outgoing, 0, |buffer| traffic.queue_close_notify(buffer).map_err(invalid))
+        });
         &mut self.tcp
     }
 
@@ -158,12 +201,10 @@ impl TlsSocket {
         if self.incoming.len() > MAX_INCOMPLETE_BYTES { Err(invalid("TLS message too long")) } else { Ok(()) }
     }
 
-    /// Calls `write` to encode records for `bytes` bytes of plaintext, and then sends as much as the TCP socket
-    /// accepts.
+    /// Calls `write` to append records to the outgoing buffer, and then sends as much as the TCP socket accepts.
     fn send(
         &mut self,
-        bytes: usize,
-        write: impl FnOnce(&mut WriteTraffic<'_, ServerConnectionData>, &mut [u8]) -> io::Result<usize>,
+        write: impl FnOnce(&mut WriteTraffic<'_, ServerConnectionData>, &mut BytesMut) -> io::Result<()>,
     ) -> io::Result<()> {
         self.ensure_not_failed()?;
         // Every read processes all complete records, so this call neither decrypts nor discards anything.
@@ -171,11 +212,7 @@ impl TlsSocket {
         else {
             return Err(ErrorKind::NotConnected.into());
         };
-        let start = self.outgoing.len();
-        self.outgoing.resize(start + bytes + MAX_WRITE_OVERHEAD, 0);
-        let written = write(&mut traffic, &mut self.outgoing[start..]);
-        self.outgoing.truncate(start + written.as_ref().unwrap_or(&0));
-        written?;
+        write(&mut traffic, &mut self.outgoing)?;
         ignore_would_block(self.try_flush())
     }
 
@@ -193,6 +230,25 @@ impl TlsSocket {
     fn ensure_not_failed(&self) -> io::Result<()> {
         if self.has_failed { Err(ErrorKind::NotConnected.into()) } else { Ok(()) }
     }
+}
+
+/// Appends `bytes` to `outgoing` as one record, or as several if they exceed the maximum record size.
+fn encrypt(
+    traffic: &mut WriteTraffic<'_, ServerConnectionData>,
+    bytes: &[u8],
+    outgoing: &mut BytesMut,
+) -> io::Result<()> {
+    append(outgoing, bytes.len(), |buffer| traffic.encrypt(bytes, buffer).map_err(invalid))
+}
+
+/// Calls `write` with room at the end of `outgoing` for the records of `bytes` bytes of plaintext. `write` returns the
+/// number of bytes that it used.
+fn append(outgoing: &mut BytesMut, bytes: usize, write: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<()> {
+    let start = outgoing.len();
+    outgoing.resize(start + bytes + MAX_WRITE_OVERHEAD, 0);
+    let written = write(&mut outgoing[start..]);
+    outgoing.truncate(start + written.as_ref().unwrap_or(&0));
+    written.map(drop)
 }
 
 fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, outgoing: &mut BytesMut) -> io::Result<()> {

@@ -34,7 +34,7 @@ pub(crate) struct ReloadingAcceptor(Arc<ReloadingConfig<rustls::ServerConfig>>);
 impl ReloadingAcceptor {
     /// Creates an acceptor. Blocks while it reads the certificates.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingConfig::new(config, build::server).map(ReloadingAcceptor)
+        ReloadingConfig::new(&config.for_accepting(), build::server).map(ReloadingAcceptor)
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream> {
@@ -56,7 +56,7 @@ pub struct ReloadingConnector(Arc<ReloadingConfig<rustls::ClientConfig>>);
 impl ReloadingConnector {
     /// Creates a connector. Blocks while it reads the certificates.
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingConfig::new(config, build::client).map(ReloadingConnector)
+        ReloadingConfig::new(&config.for_connecting(), build::client).map(ReloadingConnector)
     }
 
     /// Performs the client handshake. `host` is the name or address that `stream` is connected to.
@@ -105,6 +105,21 @@ pub(crate) async fn certificate_matches_peer(
     names.matches_host(&address.to_string())
         || hosts.iter().any(|host| names.matches_host(host))
         || any_resolves_to(&names, address).await
+}
+
+/// Returns whether the certificate of a peer at `address` belongs to one of `hosts`. It must name that host, or else
+/// the host must resolve to `address` and the certificate must match that address.
+pub(crate) async fn certificate_belongs_to_host(
+    certificate: &CertificateDer<'_>,
+    address: IpAddr,
+    hosts: &[String],
+) -> bool {
+    let names = ParsedCertificate::parse(certificate).map(|certificate| certificate.names()).unwrap_or_default();
+    if hosts.iter().any(|host| names.matches_host(host)) {
+        return true;
+    }
+    let listed = CertificateNames { hosts: hosts.to_vec(), ..CertificateNames::default() };
+    any_resolves_to(&listed, address).await && certificate_matches_peer(certificate, address, &[]).await
 }
 
 async fn any_resolves_to(names: &CertificateNames, address: IpAddr) -> bool {

@@ -16,8 +16,9 @@ use tokio_io_timeout::TimeoutWriter;
 use super::AdminState;
 use super::request::{HttpPeer, HttpRequest};
 use super::router::{self, HttpEndpointSet};
+use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
-use crate::server::frontend::admission::ConnectionLimiter;
 use crate::server::{ServerConfig, ServerError};
 
 #[cfg(feature = "tls")]
@@ -25,7 +26,7 @@ use super::https::HttpsAcceptor;
 
 /// Buffer size per connection and direction, which also limits the size of a request head.
 const BUFFER_BYTES: usize = 64 << 10;
-const BACKLOG: u32 = 128;
+const BACKLOG: u32 = 4096;
 
 /// An HTTP listener on one address.
 pub(super) struct HttpListener {
@@ -77,8 +78,7 @@ impl HttpListener {
             HttpEndpointSet::All => tracing::info!(address = %self.address, "the HTTP port is open"),
             HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
-        let max_connections = admin.context.config.admin.max_connections;
-        let limiter = ConnectionLimiter::new(max_connections, max_connections.div_ceil(4), 0);
+        let slots = ConnectionSlots::new("HTTP", DescriptorBudget::current().http_connections(&admin.context.config));
         let this = Arc::new(self);
         loop {
             let (stream, remote) = match this.socket.accept().await {
@@ -89,27 +89,26 @@ impl HttpListener {
                     continue;
                 }
             };
-            let Ok(permit) = limiter.admit(remote.ip()) else {
-                tracing::warn!(
-                    %remote,
-                    limit = max_connections,
-                    "refusing an HTTP connection: admin.maxConnections reached (one address may use a quarter)"
-                );
-                continue;
-            };
+            let Some(slot) = slots.acquire(remote.ip()).await else { continue };
             let (this, shared) = (Arc::clone(&this), Arc::clone(&admin));
             admin.spawn(async move {
-                if let Err(error) = this.serve(shared, stream, remote).await {
+                let eviction = slot.eviction();
+                if let Some(Err(error)) = eviction.run_until_cancelled(this.serve(shared, stream, remote, slot)).await {
                     tracing::debug!(%remote, %error, "HTTP connection failed");
                 }
-                drop(permit);
             });
         }
     }
 
-    async fn serve(&self, admin: Arc<AdminState>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
+    async fn serve(
+        &self,
+        admin: Arc<AdminState>,
+        stream: TcpStream,
+        address: SocketAddr,
+        slot: ConnectionSlot,
+    ) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let peer = HttpPeer { address, is_tls: false, ids: Vec::new(), pause_guard: OnceLock::new() };
+        let peer = HttpPeer { address, is_tls: false, ids: Vec::new(), pause_guard: OnceLock::new(), slot };
         #[cfg(feature = "tls")]
         if let Some(https) = &self.https
             && tokio::time::timeout(self.idle_timeout, https.uses_tls(&stream)).await??

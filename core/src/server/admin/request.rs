@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 
+use crate::server::capacity::slots::ConnectionSlot;
 use crate::server::{PauseGuard, ServerContext};
 use crate::wire::Id;
 
@@ -23,6 +24,8 @@ pub(super) struct HttpPeer {
     pub(super) ids: Vec<Id>,
     /// Set by `restore` to keep the replica thread paused until this connection closes.
     pub(super) pause_guard: OnceLock<PauseGuard>,
+    /// The connection is evictable until the super user has authenticated on it.
+    pub(super) slot: ConnectionSlot,
 }
 
 pub(super) struct HttpRequest {

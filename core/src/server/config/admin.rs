@@ -21,7 +21,7 @@ pub struct AdminConfig {
     /// `admin.idleTimeout`, in milliseconds: the timeout for receiving request headers, and for a stalled body
     /// transfer.
     pub idle_timeout_ms: u32,
-    /// `admin.maxConnections`: maximum number of connections per listen address. One host may use a quarter of them.
+    /// `admin.maxConnections`: maximum number of connections per listen address. Further ones evict others.
     pub max_connections: u32,
     /// `admin.forceHttps`: accept only HTTPS, using the `ssl.quorum.*` certificates.
     pub force_https: bool,
@@ -46,6 +46,9 @@ pub struct ConsoleConfig {
     pub enabled: bool,
     /// `console.writable`: whether logged-in users may modify znodes, subject to ACLs.
     pub writable: bool,
+    /// `console.anonymous`: whether a console that does not listen on loopback serves users without a verified login,
+    /// provided that a client port on the network does so too.
+    pub anonymous: bool,
     /// `console.hosts`: accepted host names, in addition to IP addresses, `localhost` and the members' host names.
     pub hosts: Vec<String>,
 }
@@ -57,7 +60,7 @@ impl Default for AdminConfig {
             is_optional: false,
             metrics_address: None,
             command_url: "/commands".to_owned(),
-            console: ConsoleConfig { enabled: true, writable: false, hosts: Vec::new() },
+            console: ConsoleConfig { enabled: true, writable: false, anonymous: false, hosts: Vec::new() },
             idle_timeout_ms: 30_000,
             max_connections: 256,
             force_https: false,

@@ -29,7 +29,7 @@ impl DynamicConfigFiles {
 
     /// Writes a proposed membership, including its version, to `<zoo.cfg>.dynamic.next`.
     pub(crate) fn propose(&self, members: &EnsembleConfig) -> io::Result<()> {
-        write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
+        self.write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
     }
 
     /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. As in ZooKeeper,
@@ -38,7 +38,7 @@ impl DynamicConfigFiles {
         let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
         let text = members.to_string();
         let lines = text.lines().filter(|line| !line.starts_with("version="));
-        write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
+        self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         let old = read(&self.config_file)?;
         let has_client_address = members.members.get(&self.server_id).is_some_and(|own| own.client.is_some());
         let dynamic = std::path::absolute(&dynamic)?;
@@ -47,9 +47,9 @@ impl DynamicConfigFiles {
             new.extend_from_slice(self.previous_client_address_lines(&old, previous_file.as_deref()).as_bytes());
         }
         if previous_file.is_none() {
-            write(&self.path_with_suffix(".bak"), &old)?;
+            self.write(&self.path_with_suffix(".bak"), &old)?;
         }
-        write(&self.config_file, &new)?;
+        self.write(&self.config_file, &new)?;
         // Ignore errors: the file may not exist, and a leftover file is harmless.
         let _ = disk().remove(&self.path_with_suffix(".dynamic.next"));
         Ok(())
@@ -63,6 +63,22 @@ impl DynamicConfigFiles {
         let own = lines.iter().rfind(|line| line.key == format!("server.{}", self.server_id));
         let client = own.and_then(|own| own.value.parse::<ConfiguredMember>().ok()?.client);
         client.map(|at| format!("clientPort={}\nclientPortAddress={}\n", at.port, at.host)).unwrap_or_default()
+    }
+
+    /// Replaces a file atomically and durably.
+    ///
+    /// Every file gets the permissions of `zoo.cfg`, which may contain passwords.
+    fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut temporary = OsString::from(path);
+        temporary.push(".tmp");
+        let (temporary, disk) = (PathBuf::from(temporary), disk());
+        let mut file = disk.create_like(&temporary, &self.config_file)?;
+        file.write_all(bytes)?;
+        file.sync_data()?;
+        drop(file);
+        disk.rename(&temporary, path)?;
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        disk.sync_dir(parent)
     }
 
     fn path_with_suffix(&self, suffix: &str) -> PathBuf {
@@ -117,20 +133,6 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut disk().read_from(path, 0)?, &mut bytes)?;
     Ok(bytes)
-}
-
-/// Replaces a file atomically and durably.
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut temporary = OsString::from(path);
-    temporary.push(".tmp");
-    let (temporary, disk) = (PathBuf::from(temporary), disk());
-    let mut file = disk.create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_data()?;
-    drop(file);
-    disk.rename(&temporary, path)?;
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    disk.sync_dir(parent)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Logs a startup warning if unauthenticated network clients can create or delete top-level znodes.
+//! Checks which ports are open to unauthenticated network clients, and logs startup warnings about them.
 
 use std::net::SocketAddr;
 
@@ -23,6 +23,28 @@ pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &Data
              network access"
         );
     }
+    let is_on_network = plain.into_iter().chain(config.tls.client_address).any(|address| !address.ip().is_loopback());
+    if is_on_network && config.auth.session_passwords.are_guessable() {
+        tracing::warn!(
+            "session passwords can be computed from session ids, as in ZooKeeper: once all members run Menagerie, \
+             introduce session.secretFile as the book's chapter Authentication describes"
+        );
+    }
+}
+
+/// Returns whether a client port that needs no certificate is as reachable as the HTTP port. If not, serving a peer
+/// without a verified identity would make the HTTP port more open than the client ports.
+#[cfg(feature = "admin")]
+pub(crate) fn client_port_is_as_open_as_http(config: &ServerConfig, plain: Option<SocketAddr>) -> bool {
+    let is_http_local = is_http_on_loopback(config);
+    addresses_without_client_auth(config, plain).any(|address| is_http_local || !address.ip().is_loopback())
+}
+
+/// Returns whether the HTTP port listens on loopback only. The peer's address would not do, because a local proxy
+/// makes every peer look local.
+#[cfg(feature = "admin")]
+pub(crate) fn is_http_on_loopback(config: &ServerConfig) -> bool {
+    config.admin.address.is_some_and(|address| address.ip().is_loopback())
 }
 
 /// Returns the client addresses that do not require a client certificate.

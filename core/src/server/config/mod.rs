@@ -8,6 +8,7 @@ pub(crate) mod dynamic_config;
 pub(crate) mod exposure;
 pub(crate) mod keytab;
 pub(crate) mod principal_names;
+mod proxies;
 mod quorum_auth;
 pub mod sasl;
 pub(super) mod server;
@@ -15,17 +16,20 @@ mod throttle;
 mod tls;
 pub(crate) mod zoo_cfg;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fmt, io};
 
 pub use crate::state::auth::{AuthConfig, DigestAlgorithm};
+pub use crate::state::session::{SessionPasswords, SessionSecretMode};
 pub use crate::storage::snapshot::Compression;
 
 pub(crate) use server::ServerConfig;
 
 pub use admin::{AdminConfig, ConsoleConfig};
 pub use audit::{AuditConfig, AuditFormat};
+pub use proxies::ProxyAddresses;
 pub use quorum_auth::{QuorumAuthConfig, QuorumAuthMechanism};
 pub use throttle::{SessionThrottleConfig, ThrottleConfig};
 pub use tls::{CertificateIdField, ServerTlsConfig};
@@ -55,8 +59,16 @@ pub struct QuorumConfig {
     pub max_notification_ms: u32,
     /// `quorum.auth.*`: authentication between members. `None` disables it.
     pub auth: Option<QuorumAuthConfig>,
+    /// `quorum.allowedObservers`: the hosts, by server id, of servers that may join without being members. It matters
+    /// only if members must use TLS or SASL; otherwise any server may join.
+    pub allowed_observers: BTreeMap<i64, String>,
     /// `leaderServes`: whether the leader accepts client connections.
     pub leader_serves: bool,
+    /// `localSessionsEnabled`: a new session exists only on the member that opened it, and needs no transaction.
+    pub local_sessions_enabled: bool,
+    /// `localSessionsUpgradingEnabled`: a local session becomes global when it creates an ephemeral znode. Otherwise
+    /// the create fails.
+    pub local_sessions_upgrading_enabled: bool,
     /// `commitLogCount`: the number of recent transactions kept in memory to sync slightly lagging learners.
     pub commit_log_count: u32,
     /// `snapshotSizeFactor`: the maximum amount of on-disk log that a leader sends to a lagging learner, as a fraction
@@ -83,7 +95,10 @@ impl Default for QuorumConfig {
             min_notification_ms: 200,
             max_notification_ms: 60_000,
             auth: None,
+            allowed_observers: BTreeMap::new(),
             leader_serves: true,
+            local_sessions_enabled: false,
+            local_sessions_upgrading_enabled: false,
             commit_log_count: 500,
             snapshot_size_factor: 0.33,
             force_snapshot_sync: false,

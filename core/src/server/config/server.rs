@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::sasl::SaslConfig;
 use super::{
     AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
-    FourLetterWhitelist, PurgeInterval, QuorumConfig, ServerTlsConfig, ThrottleConfig,
+    FourLetterWhitelist, ProxyAddresses, PurgeInterval, QuorumConfig, ServerTlsConfig, ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
@@ -44,12 +44,21 @@ pub struct ServerConfig {
     pub max_cnxns: u32,
     /// `clientWatchLimitInKb`, in KiB: memory limit for all watches from one client address. `None` means unlimited.
     pub client_watch_limit_kb: Option<u64>,
+    /// `proxyAddresses`: the addresses for which `client_watch_limit_kb` applies to each connection.
+    pub proxy_addresses: ProxyAddresses,
+    /// `clientTcpKeepAlive`: enable TCP keepalive on client connections, with the operating system's intervals.
+    pub client_tcp_keep_alive: bool,
+    /// `enableEagerACLCheck`: reject a write that the local tree's ACLs forbid, without sending it to the leader.
+    pub eager_acl_check: bool,
     /// `globalOutstandingLimit`: the number of outstanding requests above which the server pauses reading from clients.
     pub global_outstanding_limit: u32,
     /// Throttles for writes, large requests and new sessions. All are off by default.
     pub throttle: ThrottleConfig,
     /// `jute.maxbuffer`, in bytes: the maximum size of a client frame.
     pub jute_maxbuffer: usize,
+    /// `jute.maxbuffer.extrasize`, in bytes: how much larger than `jute_maxbuffer` a transaction may be. Values below
+    /// `jute_maxbuffer` count as `jute_maxbuffer`.
+    pub jute_maxbuffer_extra: usize,
     /// `preAllocSize`, in KiB: the step in which transaction log files are preallocated.
     pub pre_alloc_kb: u32,
     /// `snapCount`: transactions between snapshots. Each member picks a random threshold between half and all of it.
@@ -99,6 +108,9 @@ pub struct ServerConfig {
     pub auth: AuthConfig,
     /// `java.security.auth.login.config` and related keys: client SASL settings. `None` disables SASL.
     pub sasl: Option<SaslConfig>,
+    /// `session.bindIdentity`: where authentication is required, record the identity of each session, so that no other
+    /// identity can resume it.
+    pub bind_session_identity: bool,
     /// `audit.*`: audit log settings.
     pub audit: AuditConfig,
     /// `closeSessionTxn.enabled`: list the deleted ephemeral znodes in each close-session transaction.
@@ -161,9 +173,13 @@ impl Default for ServerConfig {
             max_client_cnxns: 60,
             max_cnxns: 0,
             client_watch_limit_kb: Some(128 << 10),
+            proxy_addresses: ProxyAddresses::default(),
+            client_tcp_keep_alive: false,
+            eager_acl_check: false,
             global_outstanding_limit: 1000,
             throttle: ThrottleConfig::default(),
             jute_maxbuffer: 0xf_ffff,
+            jute_maxbuffer_extra: 0,
             pre_alloc_kb: 65_536,
             snap_count: 100_000,
             snap_size_limit_kb: Some(4_194_304),
@@ -184,6 +200,7 @@ impl Default for ServerConfig {
             digest_enabled: true,
             auth: AuthConfig::default(),
             sasl: None,
+            bind_session_identity: true,
             audit: AuditConfig::default(),
             close_session_txn_enabled: true,
             serialize_last_zxid: false,
@@ -222,9 +239,9 @@ impl ServerConfig {
         self.ensemble.as_ref().is_some_and(|ensemble| !self.standalone_enabled || ensemble.participant_count() > 1)
     }
 
-    /// Returns the maximum size in bytes of a transaction that this server proposes: twice `jute.maxbuffer`.
+    /// Returns the maximum size in bytes of a transaction that this server proposes: at least twice `jute.maxbuffer`.
     pub(crate) fn max_txn_bytes(&self) -> usize {
-        self.jute_maxbuffer.saturating_mul(2)
+        self.jute_maxbuffer.saturating_add(self.jute_maxbuffer_extra.max(self.jute_maxbuffer))
     }
 
     /// Returns the maximum size in bytes of a transaction that this server stores.
@@ -252,6 +269,11 @@ impl ServerConfig {
             return Ok(());
         };
         Err(ConfigError::Invalid(problem))
+    }
+
+    /// Returns whether new sessions are local. As in ZooKeeper, a standalone server has only global sessions.
+    pub(crate) fn has_local_sessions(&self) -> bool {
+        self.quorum.local_sessions_enabled && self.is_distributed()
     }
 
     /// Returns the top byte of this server's session IDs: `myid` in an ensemble, and always 1 in standalone mode.

@@ -56,6 +56,8 @@ pub struct SessionThrottleConfig {
     pub weight_enabled: bool,
     /// `global_session_weight`: the token cost of creating a session.
     pub global_session_weight: u32,
+    /// `local_session_weight`: the token cost of creating a local session.
+    pub local_session_weight: u32,
     /// `renew_session_weight`: the token cost of resuming a session.
     pub renew_session_weight: u32,
 }
@@ -72,6 +74,7 @@ impl Default for SessionThrottleConfig {
             decrease_ratio: 0.0,
             weight_enabled: false,
             global_session_weight: 3,
+            local_session_weight: 1,
             renew_session_weight: 2,
         }
     }

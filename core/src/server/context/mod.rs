@@ -77,6 +77,13 @@ impl ServerContext {
         stored.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
     }
 
+    /// Returns whether a client port that needs no certificate is as reachable as the HTTP port.
+    #[cfg(feature = "admin")]
+    pub(super) fn client_port_is_as_open_as_http(&self) -> bool {
+        let plain = self.address.as_ref().map(|address| *address.borrow());
+        super::config::exposure::client_port_is_as_open_as_http(&self.config, plain)
+    }
+
     pub(super) fn is_restored(&self) -> bool {
         self.restored.load(Ordering::Acquire)
     }

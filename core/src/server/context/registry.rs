@@ -13,9 +13,11 @@ use super::connection_stats::ConnectionStats;
 use super::outbox::Outbox;
 use super::socket::ClientSocket;
 use super::throttle::MemoryBudget;
+use crate::replica::session_identity::is_identity_record;
 use crate::replica::{ConnId, EventSink};
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
 use crate::server::telemetry::clock::UptimeClock;
+use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::{self, AuthConfig};
 use crate::state::session::IdMap;
@@ -271,6 +273,8 @@ pub(crate) struct ConnectionRegistry {
     queued: Arc<MemoryBudget>,
     /// Limits four-letter words with large responses to one at a time.
     pub(crate) large_response_permit: Semaphore,
+    /// Recent failed logins on the client ports and the HTTP port.
+    pub(crate) failed_logins: FailedLogins,
 }
 
 impl Default for ConnectionRegistry {
@@ -283,6 +287,7 @@ impl Default for ConnectionRegistry {
             received: MemoryBudget::new(MAX_TOTAL_RECEIVED_BYTES),
             queued: MemoryBudget::new(MAX_TOTAL_QUEUED_BYTES),
             large_response_permit: Semaphore::new(1),
+            failed_logins: FailedLogins::default(),
         }
     }
 }
@@ -444,7 +449,7 @@ impl EventSink for ConnectionEventSink {
     }
 
     fn ephemerals_removed(&self, session: i64, changes: &[TreeChange]) {
-        for change in changes {
+        for change in changes.iter().filter(|change| !is_identity_record(change.path())) {
             let of_session = |record: AuditRecord| record.session(session).znode(change.path());
             self.audit.log_server_event(END_OF_SESSION, audit::AuditOutcome::Success, of_session);
         }

@@ -64,6 +64,15 @@ impl ClientSocket {
         }
     }
 
+    /// Like [`Self::try_write`] for a sequence of frames. With TLS, each frame gets its own record.
+    pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
+        match self {
+            ClientSocket::Plain(stream) => stream.try_write(frames),
+            #[cfg(feature = "tls")]
+            ClientSocket::Tls(socket) => socket.try_write_frames(frames),
+        }
+    }
+
     /// Returns whether written bytes are still buffered in the TLS layer.
     pub(crate) fn has_unsent(&self) -> bool {
         match self {

@@ -17,7 +17,7 @@ use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::{self, SnapshotFile, snapshot::SnapshotReader};
+use crate::storage::{self, LogIterator, SnapshotFile, snapshot::SnapshotReader};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
 
@@ -33,6 +33,8 @@ const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The initial and maximum backoff after an attempt that did not free the space that it should have.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_mins(1);
+/// The number of consecutive failed attempts after which a tree that lags behind the log counts as stuck.
+const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
 
 /// Decides on the disk thread when to free space. The work runs on the snapshot thread.
 pub(crate) struct SpaceReclaimer {
@@ -112,6 +114,14 @@ impl SpaceReclaimer {
         now >= self.last_attempt + backoff.min(MAX_BACKOFF)
     }
 
+    /// Returns whether attempts keep failing while the tree lags behind the log. No snapshot can then cover the log.
+    pub(super) fn is_blocked_by_unapplied_log(&self, snapshotter: &Snapshotter) -> bool {
+        let durable = snapshotter.durable();
+        !snapshotter.is_busy()
+            && self.job.failures.load(Ordering::Relaxed) >= MAX_FAILURES_WHILE_LAGGING
+            && self.job.shared.tree().last_zxid() < durable
+    }
+
     /// Starts freeing space in the background. The caller must just have rolled the log.
     pub(super) fn start(&mut self, snapshotter: &Arc<Snapshotter>, events: &LoopEventSender) {
         self.last_attempt = Instant::now();
@@ -172,6 +182,8 @@ impl ReclaimJob {
         self.verify(newest)?;
         // The send fails only if the server is stopping.
         let _ = events.send(LoopEvent::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
+        // During a sync with the leader, the tree cannot catch up with the log, so no snapshot reaches `log_end`.
+        let log_end = if newest.zxid < log_end && self.is_log_rolled_at(newest.zxid) { newest.zxid } else { log_end };
         for retain in (1..=configured.min(snapshots.len())).rev() {
             if self.shortage(self.snapshot_bytes()).is_none() {
                 break;
@@ -180,6 +192,14 @@ impl ReclaimJob {
             storage::purge_closed_logs(disk.as_ref(), snapshot_dir, log_dir, log_end)?;
         }
         Ok(())
+    }
+
+    /// Returns whether the first transaction after `zxid` starts a log file. Returns false if it cannot be read.
+    fn is_log_rolled_at(&self, zxid: Zxid) -> bool {
+        let (disk, log_dir) = (disk(), &self.gauge.log_dir);
+        let log = LogIterator::from_zxid(&disk, log_dir, zxid.next(), self.max_entry_bytes);
+        let Ok(Some(next)) = log.and_then(|mut log| log.next_entry()) else { return false };
+        storage::log_files(disk.as_ref(), log_dir).is_ok_and(|logs| logs.iter().any(|(first, _)| *first == next.zxid))
     }
 
     /// Reads `file` to its end, which verifies its checksums.
@@ -199,7 +219,9 @@ impl ReclaimJob {
     fn shortage(&self, snapshot_bytes: u64) -> Option<SpaceShortage> {
         let DiskSpaceGauge { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
-        let is_log_low = logs.usable() < MARGIN_IN_RESERVES * logs.default_reserve;
+        // A sync with the leader can queue more than the margin at once.
+        let waiting_bytes = self.gauge.waiting_bytes.load(Ordering::Relaxed);
+        let is_log_low = logs.usable() < waiting_bytes + MARGIN_IN_RESERVES * logs.default_reserve;
         let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + MARGIN_IN_RESERVES * snapshots.default_reserve;
         if !is_log_low && !is_snapshot_low {
             return None;

@@ -290,7 +290,7 @@ pub(super) fn log_outcome(outcome: Result<(), storage::Error>) {
         Ok(()) => {}
         Err(error @ storage::Error::TreeReplaced) => tracing::info!(%error, "snapshot abandoned"),
         Err(error) => {
-            tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact")
+            tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact");
         }
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct DiskSpaceGauge {
     reserve: Option<u64>,
     /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
     pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
+    /// The size in bytes of the log entries that are waiting for space, or 0.
+    pub(super) waiting_bytes: Arc<AtomicU64>,
 }
 
 /// The free and reserved space of one file system, in bytes.
@@ -52,6 +54,7 @@ impl DiskSpaceMonitor {
             log_dir: version_dir(&config.data_log_dir),
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
             urgent_snapshot_bytes: Arc::default(),
+            waiting_bytes: Arc::default(),
         };
         DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics }
     }
@@ -69,6 +72,7 @@ impl DiskSpaceMonitor {
             self.valid_until = Instant::now() + MEASUREMENT_TTL;
         }
         let fits = bytes < self.allowance;
+        self.gauge.waiting_bytes.store(if fits { 0 } else { bytes }, Ordering::Relaxed);
         self.allowance = self.allowance.saturating_sub(bytes);
         fits
     }

@@ -84,13 +84,14 @@ pub(crate) struct DiskWorker {
     pub(crate) fsync_warn_threshold: Duration,
     pub(crate) clock: UptimeClock,
     pub(crate) metrics: Arc<ServerMetrics>,
-    /// Set before the thread exits because of damaged files. `None` for a standalone server, which cannot repair them.
+    /// Set before the thread exits to have the server restarted. `None` for a standalone server, which never needs it.
     pub(crate) restarts_after_damage: Option<Arc<AtomicBool>>,
 }
 
 /// The reason the disk thread exits.
 enum DiskThreadExit {
     EventLoopStopped,
+    RestartRequested,
     Failed(Error),
 }
 
@@ -118,7 +119,7 @@ impl DiskWorker {
             };
             match executed.and_then(|()| self.maintain(events)) {
                 Ok(()) => {}
-                Err(DiskThreadExit::EventLoopStopped) => break,
+                Err(DiskThreadExit::EventLoopStopped | DiskThreadExit::RestartRequested) => break,
                 Err(DiskThreadExit::Failed(error)) => return self.on_failure(error),
             }
         }
@@ -151,6 +152,7 @@ impl DiskWorker {
             if self.space.admit(tasks.iter().map(log_bytes).sum(), || self.snapshotter.purge()) {
                 return Ok(tasks);
             }
+            self.restart_if_deadlocked()?;
             self.maintain(events)?;
             // Only a finished snapshot frees space, so the entries that it waits for may use the reserve.
             if self.snapshotter.is_waiting_for_log()
@@ -165,6 +167,19 @@ impl DiskWorker {
                 Err(TryRecvError::Empty) => {}
                 Err(TryRecvError::Disconnected) => return Err(DiskThreadExit::EventLoopStopped),
             }
+        }
+    }
+
+    /// Requests a restart if a member cannot finish a sync for lack of space, and cannot purge its log because the tree
+    /// advances only after the sync. Recovery applies the whole log, so that a snapshot can then replace it.
+    fn restart_if_deadlocked(&self) -> Result<(), DiskThreadExit> {
+        match &self.restarts_after_damage {
+            Some(restarts) if self.reclaimer.is_blocked_by_unapplied_log(&self.snapshotter) => {
+                tracing::warn!("the disk is full of transactions that are not applied yet; restarting to purge them");
+                restarts.store(true, Ordering::Release);
+                Err(DiskThreadExit::RestartRequested)
+            }
+            _ => Ok(()),
         }
     }
 

@@ -159,10 +159,17 @@ impl EventLoop {
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.session_buckets());
             }
+            LoopEvent::GetLocalSessionExpiries(reply) => {
+                let touched = self.registry.take_touched_sessions();
+                self.replica.enqueue(now, [ReplicaInput::Touched(touched)]);
+                // Sending fails only if the requester was cancelled.
+                let _ = reply.send(self.replica.local_session_buckets());
+            }
             LoopEvent::GetLearnerStats(reply) => {
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.learner_stats());
             }
+            LoopEvent::Probe => self.replica.request_probe(),
             LoopEvent::Checkpoint(checkpoint) => self.tasks.push(DiskTask::Checkpoint(checkpoint)),
             LoopEvent::Resign(done) => {
                 self.resigned = Some(done);

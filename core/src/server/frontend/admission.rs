@@ -81,9 +81,18 @@ impl ConnectionLimiter {
         if self.max_per_address > 0 && per_address >= self.max_per_address {
             return Err(ConnectionLimitError::AddressFull(self.max_per_address));
         }
+        Ok(self.count(&mut counts, address))
+    }
+
+    /// Acquires a permit regardless of the limits, for a connection that replaces an evicted one.
+    pub(crate) fn admit_replacement(self: &Arc<Self>, address: IpAddr) -> ConnectionPermit {
+        self.count(&mut self.lock(), address)
+    }
+
+    fn count(self: &Arc<Self>, counts: &mut ConnectionCounts, address: IpAddr) -> ConnectionPermit {
         counts.all += 1;
         counts.by_address.entry(address).or_default().connections += 1;
-        Ok(ConnectionPermit { limiter: Arc::clone(self), address, is_draining: AtomicBool::new(false) })
+        ConnectionPermit { limiter: Arc::clone(self), address, is_draining: AtomicBool::new(false) }
     }
 
     fn lock(&self) -> MutexGuard<'_, ConnectionCounts> {

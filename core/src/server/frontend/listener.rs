@@ -1,21 +1,29 @@
 //! Accepts client connections, then establishes their sessions or answers their four-letter words.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-use super::admission::{ConnectionLimiter, ConnectionPermit};
+use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPorts;
-use super::connection::{ClientConnection, ClosedBy, take_word};
+use super::connection::{
+    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeCheck, catch_up_for_resume, check_resume,
+    take_word,
+};
 use crate::replica::ConnId;
 use crate::server::ServerContext;
+use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
 use crate::server::context::connection_stats::{CompletedRequest, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
@@ -35,6 +43,7 @@ const SESSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
     let config = &context.config;
     let limiter = ConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
+    let slots = ConnectionSlots::new("client", DescriptorBudget::current().client_connections(config));
     let mut next: ConnId = 1;
     loop {
         let (accepted, tls_mode) = tokio::select! {
@@ -52,14 +61,28 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
         };
         // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses, which `ip` ACLs would not match.
         let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
-        match limiter.admit(remote.ip()) {
+        let admitted = limiter.admit(remote.ip()).or_else(|reason| {
+            let address = matches!(reason, ConnectionLimitError::AddressFull(_)).then_some(remote.ip());
+            if !slots.evict(address) {
+                return Err(reason);
+            }
+            context.metrics.connections_rejected.add(1);
+            Ok(limiter.admit_replacement(remote.ip()))
+        });
+        match admitted {
             Ok(permit) => {
+                let Some(slot) = slots.acquire(remote.ip()).await else {
+                    context.metrics.connections_rejected.add(1);
+                    continue;
+                };
                 let shared = Arc::clone(&context);
                 match tls_mode {
-                    TlsMode::Plain => context.tasks.spawn(serve(shared, next, plain(stream), remote, permit)),
+                    TlsMode::Plain => context.tasks.spawn(serve(shared, next, plain(stream), remote, permit, slot)),
                     // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection
                     // small.
-                    _ => context.tasks.spawn(handshake_and_serve(shared, next, stream, (remote, tls_mode), permit)),
+                    _ => {
+                        context.tasks.spawn(handshake_and_serve(shared, next, stream, (remote, tls_mode), permit, slot))
+                    }
                 };
                 next += 1;
             }
@@ -82,15 +105,18 @@ async fn handshake_and_serve(
     stream: TcpStream,
     (remote, tls_mode): (SocketAddr, TlsMode),
     permit: ConnectionPermit,
+    slot: ConnectionSlot,
 ) {
     let Some(tls) = &context.tls else { return };
+    let eviction = slot.eviction();
     let opened = tokio::select! {
         opened = tls.open(&context, stream, remote, tls_mode) => opened,
+        () = eviction.cancelled() => return,
         () = context.stop.cancelled() => return,
     };
     if let Some(opened) = opened {
         let tasks = context.tasks.clone();
-        tasks.spawn(serve(context, conn, opened, remote, permit));
+        tasks.spawn(serve(context, conn, opened, remote, permit, slot));
     }
 }
 
@@ -102,10 +128,15 @@ async fn serve(
     opened: AcceptedConnection,
     remote: SocketAddr,
     permit: ConnectionPermit,
+    slot: ConnectionSlot,
 ) {
     let AcceptedConnection { socket: mut stream, input, ids } = opened;
     // Replies are written whole, so Nagle's algorithm would only add latency.
     let _ = stream.tcp().set_nodelay(true);
+    if context.config.client_tcp_keep_alive {
+        // This fails only if the connection is already closed.
+        let _ = SockRef::from(stream.tcp()).set_keepalive(true);
+    }
     let metrics = Arc::clone(&context.metrics);
     let handle =
         Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry).with_socket(&stream));
@@ -113,17 +144,30 @@ async fn serve(
         handle.set_ids([ids, handle.ids().to_vec()].concat().into());
     }
     context.registry.insert(conn, Arc::clone(&handle));
-    context.shared.watches().register(conn, watch_budget_key(remote.ip()));
-    let mut handshake =
-        SessionHandshake { context: &context, conn, handle: &handle, permit: &permit, stream: &mut stream, input };
-    let (session, input) = (handshake.open().await, handshake.input);
-    let connection = session.map(|session| {
-        Box::new(ClientConnection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input))
-    });
+    context.shared.watches().register(conn, watch_budget_key(&context, conn, stream.tcp(), remote.ip()));
+    let handshake = SessionHandshake {
+        context: &context,
+        conn,
+        handle: &handle,
+        permit: &permit,
+        slot: &slot,
+        stream: &mut stream,
+        input,
+        deferred: None,
+    };
+    let establishing = Box::pin(handshake.establish(Arc::clone(&context)));
+    let connection = slot.eviction().run_until_cancelled_owned(establishing).await.unwrap_or(Err(ClosedBy::Server));
     context.tasks.clone().spawn(async move {
         let closed_by = match connection {
             Ok(connection) => {
-                let closed_by = connection.run(&mut stream, || permit.mark_draining()).await;
+                let mut running = pin!(connection.run(&mut stream, || permit.mark_draining()));
+                // Boxing frees the memory for this phase when it ends.
+                let login = Box::pin(run_until_authenticated(&context, &handle, &slot, running.as_mut()));
+                let closed_by = login.await;
+                let closed_by = match closed_by {
+                    Some(closed_by) => closed_by,
+                    None => running.await,
+                };
                 if handle.session.load(Ordering::Relaxed) == 0 {
                     permit.record_session_closed();
                 }
@@ -133,8 +177,45 @@ async fn serve(
         };
         unregister(&context, conn, closed_by);
         stream.shutdown().await;
-        drop(permit);
+        drop((stream, permit, slot));
     });
+}
+
+/// Polls a connection, which stays evictable until its client has authenticated as `enforce.auth.schemes` requires.
+/// Returns `None` from then on, or the side that closed the connection before.
+async fn run_until_authenticated(
+    context: &ServerContext,
+    handle: &ConnectionHandle,
+    slot: &ConnectionSlot,
+    mut running: Pin<&mut impl Future<Output = ClosedBy>>,
+) -> Option<ClosedBy> {
+    let until_authenticated = poll_fn(|task| {
+        if let Poll::Ready(closed_by) = running.as_mut().poll(task) {
+            return Poll::Ready(Some(closed_by));
+        }
+        // The identities change only while the connection is polled, so this check needs no waker.
+        if context.auth.has_required_auth(&handle.ids()) {
+            Poll::Ready(keep(context, handle, slot).err())
+        } else {
+            Poll::Pending
+        }
+    });
+    slot.eviction().run_until_cancelled_owned(until_authenticated).await.unwrap_or(Some(ClosedBy::Server))
+}
+
+/// Exempts a client's connection from eviction. Fails if the server has no file descriptors for another client.
+fn keep(context: &ServerContext, handle: &ConnectionHandle, slot: &ConnectionSlot) -> Result<(), ClosedBy> {
+    if slot.keep() {
+        return Ok(());
+    }
+    if !slot.eviction().is_cancelled() {
+        context.metrics.connections_rejected.add(1);
+        tracing::warn!(
+            remote = %handle.remote,
+            "the limit on open files allows no more clients; rejecting connection: raise LimitNOFILE or ulimit -n"
+        );
+    }
+    Err(ClosedBy::Server)
 }
 
 /// Unregisters a closed connection. Its session stays alive.
@@ -147,8 +228,13 @@ fn unregister(context: &ServerContext, conn: ConnId, closed_by: ClosedBy) {
     let _ = context.events.send(LoopEvent::Disconnected(conn));
 }
 
-/// Returns the key for the per-address watch limit.
-fn watch_budget_key(address: IpAddr) -> WatchBudgetKey {
+/// Returns the key for the watch limit: the client's address, or the connection if that address is a proxy's.
+fn watch_budget_key(context: &ServerContext, conn: ConnId, stream: &TcpStream, address: IpAddr) -> WatchBudgetKey {
+    let own = stream.local_addr().ok().map(|own| own.ip().to_canonical());
+    if context.config.proxy_addresses.contains(address, own) {
+        // These keys are IPv6 multicast addresses, which are never the source of a connection.
+        return WatchBudgetKey::MAX - WatchBudgetKey::from(conn);
+    }
     match address {
         IpAddr::V4(address) => u32::from(address).into(),
         IpAddr::V6(address) => address.into(),
@@ -161,8 +247,11 @@ struct SessionHandshake<'a> {
     conn: ConnId,
     handle: &'a Arc<ConnectionHandle>,
     permit: &'a ConnectionPermit,
+    slot: &'a ConnectionSlot,
     stream: &'a mut ClientSocket,
     input: BytesMut,
+    /// A request to resume a session that has only had a provisional response, because the client must log in first.
+    deferred: Option<ConnectRequest>,
 }
 
 /// The first message on a connection.
@@ -174,6 +263,15 @@ enum FirstMessage {
 }
 
 impl SessionHandshake<'_> {
+    /// Opens or resumes a session, including any login that must precede the resume, and returns its connection.
+    async fn establish(mut self, context: Arc<ServerContext>) -> Result<Box<ClientConnection>, ClosedBy> {
+        let session = self.open().await?;
+        let handle = Arc::clone(self.handle);
+        let mut connection = Box::new(ClientConnection::new(context, self.conn, session, handle, self.input));
+        connection.establish(self.stream, self.deferred).await?;
+        Ok(connection)
+    }
+
     /// Establishes a session and returns its ID, or answers a four-letter word. If no session results, the error gives
     /// the side that closed the connection.
     async fn open(&mut self) -> Result<i64, ClosedBy> {
@@ -205,6 +303,10 @@ impl SessionHandshake<'_> {
                 return Err(ClosedBy::Server);
             }
         };
+        tokio::select! {
+            caught_up = catch_up_for_resume(self.context, &request) => caught_up?,
+            () = handle.closed() => return Err(ClosedBy::Server),
+        }
         if request.session_id != 0 && self.has_hung_up() {
             return Err(ClosedBy::Client);
         }
@@ -214,6 +316,18 @@ impl SessionHandshake<'_> {
                 () = self.count_session() => {}
                 () = handle.closed() => return Err(ClosedBy::Server),
             }
+        }
+        let check = check_resume(self.context, &request, &handle.ids());
+        match check {
+            ResumeCheck::Proceed => {}
+            ResumeCheck::Refuse => return Err(ClosedBy::Server),
+            ResumeCheck::AwaitLogin(response) => {
+                self.deferred = Some(request);
+                return self.send_response(&response, since_ms).await;
+            }
+        }
+        if self.context.auth.has_required_auth(&handle.ids()) {
+            keep(self.context, handle, self.slot)?;
         }
         let (conn, events) = (self.conn, &self.context.events);
         events.send(LoopEvent::Connect { conn, request }).map_err(|_| ClosedBy::Server)?;
@@ -256,7 +370,11 @@ impl SessionHandshake<'_> {
     fn admit(&self, request: &ConnectRequest) -> Result<(), ClosedBy> {
         let context = self.context;
         context.metrics.connection_requests.add(1);
-        let kind = if request.session_id == 0 { ConnectKind::Open } else { ConnectKind::Renew };
+        let kind = match request.session_id {
+            0 if context.config.has_local_sessions() => ConnectKind::OpenLocal,
+            0 => ConnectKind::Open,
+            _ => ConnectKind::Renew,
+        };
         let admitted = context.new_sessions.admit(kind, context.clock.monotonic_ms(), fastrand::f64());
         context.metrics.token_deficit.add(context.new_sessions.deficit());
         if admitted {
@@ -275,7 +393,9 @@ impl SessionHandshake<'_> {
         let handle = self.handle;
         let now_ms = self.context.clock.monotonic_ms();
         handle.timeout_ms.store(u64::try_from(response.timeout_ms).unwrap_or(0), Ordering::Relaxed);
-        handle.session.store(response.session_id, Ordering::Relaxed);
+        if self.deferred.is_none() {
+            handle.session.store(response.session_id, Ordering::Relaxed);
+        }
         self.context.registry.record_activity(handle, now_ms);
         let latency_ms = now_ms.saturating_sub(since_ms);
         self.context.metrics.latency.add(latency_ms);
@@ -325,7 +445,8 @@ impl SessionHandshake<'_> {
                 let trace_mask = if word == SET_TRACE_MASK { self.read_i64().await? } else { 0 };
                 return Ok(FirstMessage::Word(word, trace_mask));
             }
-            match frame::take(&mut self.input, self.context.config.jute_maxbuffer) {
+            let max_bytes = self.context.config.jute_maxbuffer.min(MAX_UNAUTHENTICATED_FRAME_BYTES);
+            match frame::take(&mut self.input, max_bytes) {
                 Ok(Some(frame)) => return Ok(FirstMessage::Frame(frame)),
                 Ok(None) => {}
                 Err(_) if frame::is_tls(&self.input) => {

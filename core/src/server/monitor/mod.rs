@@ -4,6 +4,8 @@
 //! ZooKeeper metrics that do not apply to Menagerie are omitted rather than faked; the book's page on four-letter words
 //! lists them. Menagerie's own metrics start with `zk_menagerie_` and come last.
 
+#[cfg(feature = "tls")]
+pub(super) mod certificates;
 pub(crate) mod four_letter;
 #[cfg(feature = "admin")]
 pub(crate) mod four_letter_client;
@@ -116,6 +118,7 @@ pub(super) fn gauges(context: &ServerContext) -> Vec<(&'static str, String)> {
         ("max_file_descriptor_count", max_files.map(|files| files.to_string())),
         ("approximate_data_size", Some(tree.approximate_data_size().to_string())),
         ("open_file_descriptor_count", open_files.map(|files| files.to_string())),
+        ("local_sessions", Some(context.shared.local_session_count().to_string())),
         ("uptime", Some(context.clock.monotonic_ms().to_string())),
         ("max_latency", Some(latency.max.to_string())),
         ("outstanding_tls_handshake", Some(context.tls.as_ref().map_or(0, ClientTlsAcceptor::in_progress).to_string())),
@@ -242,7 +245,9 @@ pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'sta
         ("tree_disputed", (context.shared.tree_status() == TreeStatus::Disputed).into()),
         ("scrub_unrepaired", context.metrics.scrub.is_damaged.load(Ordering::Relaxed).into()),
     ];
-    gauges.into_iter().chain(queues(context))
+    let expiry_s = context.metrics.certificate_expiry_s.load(Ordering::Relaxed);
+    let expiry = (expiry_s > 0).then_some(("certificate_expiry_timestamp_seconds", expiry_s));
+    gauges.into_iter().chain(expiry).chain(queues(context))
 }
 
 /// Returns the counters that ZooKeeper does not have.

@@ -1,5 +1,6 @@
 //! The members' addresses, from the latest ensemble configuration. Host names are not resolved here.
 
+use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use crate::wire::HostPort;
@@ -10,11 +11,17 @@ use crate::zab::ServerId;
 pub(super) struct PeerAddresses {
     own_id: ServerId,
     members: RwLock<EnsembleConfig>,
+    /// The hosts of the servers that may join without being members.
+    allowed_observers: BTreeMap<ServerId, String>,
 }
 
 impl PeerAddresses {
-    pub(super) fn new(own_id: ServerId, ensemble: &EnsembleConfig) -> Self {
-        PeerAddresses { own_id, members: RwLock::new(ensemble.clone()) }
+    pub(super) fn new(
+        own_id: ServerId,
+        ensemble: &EnsembleConfig,
+        allowed_observers: BTreeMap<ServerId, String>,
+    ) -> Self {
+        PeerAddresses { own_id, members: RwLock::new(ensemble.clone()), allowed_observers }
     }
 
     /// Replaces the member list. Returns false if nothing changed.
@@ -45,11 +52,19 @@ impl PeerAddresses {
         current.members.get(&id).is_some_and(|member| member.role == MemberRole::Participant)
     }
 
-    /// Returns the hosts of all members, as written in the configuration.
+    /// Returns the hosts of all members and allowed observers, as written in the configuration.
     pub(super) fn hosts(&self) -> Vec<String> {
         let current = self.read();
         let addresses = current.members.values().flat_map(|member| &member.addresses);
-        addresses.map(|address| address.host.clone()).collect()
+        addresses.map(|address| &address.host).chain(self.allowed_observers.values()).cloned().collect()
+    }
+
+    /// Returns the hosts of the member or allowed observer `id`; empty for any other server.
+    pub(super) fn hosts_of(&self, id: ServerId) -> Vec<String> {
+        match self.read().members.get(&id) {
+            Some(member) => member.addresses.iter().map(|address| address.host.clone()).collect(),
+            None => self.allowed_observers.get(&id).cloned().into_iter().collect(),
+        }
     }
 
     /// Returns the election addresses of `id`; empty for a non-member.

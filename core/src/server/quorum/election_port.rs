@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::authorization::PeerCredentials;
 use super::security::{PeerStream, describe_error};
 use super::{TransportState, dial, election_connection};
+use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, VoteNotification};
 use crate::wire::{HostPort, frame};
@@ -30,8 +32,6 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about the same unreachable member.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);
-/// Maximum number of accepted connections that have not completed the handshake.
-const MAX_PENDING_HANDSHAKES: usize = 128;
 /// Maximum number of peers that are not members, such as servers waiting to join.
 const MAX_NON_MEMBERS: usize = 32;
 /// The wildcard id sent by observers of old ZooKeeper versions. Each such peer is assigned a unique negative id.
@@ -70,6 +70,8 @@ enum ElectionCommand {
         peer: ServerId,
     },
     MembersChanged,
+    /// Close the connections of servers that may no longer join.
+    CloseUnlisted,
 }
 
 /// Handle to the task that manages election connections.
@@ -77,7 +79,6 @@ enum ElectionCommand {
 pub(super) struct ElectionPortHandle {
     shared: Arc<TransportState>,
     commands: mpsc::UnboundedSender<ElectionCommand>,
-    handshakes: Arc<Semaphore>,
 }
 
 impl ElectionPortHandle {
@@ -95,11 +96,7 @@ impl ElectionPortHandle {
                 table.handle(command);
             }
         });
-        ElectionPortHandle {
-            shared: Arc::clone(shared),
-            commands,
-            handshakes: Arc::new(Semaphore::new(MAX_PENDING_HANDSHAKES)),
-        }
+        ElectionPortHandle { shared: Arc::clone(shared), commands }
     }
 
     pub(super) fn notify(&self, to: ServerId, notification: &VoteNotification) {
@@ -111,15 +108,15 @@ impl ElectionPortHandle {
         self.command(ElectionCommand::MembersChanged);
     }
 
-    /// Handles an incoming connection: reads the greeting and authenticates the peer.
-    pub(super) fn accepted(&self, mut stream: PeerStream) {
-        let Ok(permit) = Arc::clone(&self.handshakes).try_acquire_owned() else {
-            tracing::warn!("too many pending handshakes on the election port; closing the new connection");
-            return;
-        };
+    pub(super) fn close_unlisted(&self) {
+        self.command(ElectionCommand::CloseUnlisted);
+    }
+
+    /// Handles an incoming connection: reads the greeting, then authenticates and authorizes the peer.
+    pub(super) fn accepted(&self, mut stream: PeerStream, slot: ConnectionSlot) {
         let elections = self.clone();
-        self.shared.spawn(async move {
-            let _permit = permit;
+        self.shared.spawn_evictable(slot.eviction(), async move {
+            let _slot = slot;
             let timeout = elections.shared.settings.greeting_timeout;
             let (greeting, mut input) = match tokio::time::timeout(timeout, election_connection::greeting(&mut stream))
                 .await
@@ -134,11 +131,21 @@ impl ElectionPortHandle {
             };
             if let Some(auth) = &elections.shared.settings.auth
                 && let Err(error) = auth
-                    .authenticate_incoming(&mut stream, &mut input, timeout, &elections.shared.addresses.hosts())
+                    .authenticate_incoming(
+                        &mut stream,
+                        &mut input,
+                        timeout,
+                        &elections.shared.addresses.hosts(),
+                        &elections.shared.failed_logins,
+                    )
                     .await
             {
                 let peer = greeting.server_id;
                 return tracing::warn!(peer, %error, "authentication failed; closing election connection");
+            }
+            let credentials = PeerCredentials::of(&stream);
+            if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {
+                return tracing::warn!(%error, "peer may not join; closing election connection");
             }
             elections.command(ElectionCommand::GreetingReceived { greeting, input, stream });
         });
@@ -235,6 +242,14 @@ impl ElectionPeerTable {
             ElectionCommand::MembersChanged => {
                 let ElectionPeerTable { shared, peers, .. } = self;
                 peers.retain(|peer, state| shared.addresses.is_member(*peer) || state.connection.is_some());
+            }
+            ElectionCommand::CloseUnlisted => {
+                let unlisted: Vec<ServerId> =
+                    self.peers.keys().copied().filter(|peer| !self.shared.may_join(*peer)).collect();
+                for peer in unlisted {
+                    self.report_link_state(peer, false);
+                    self.peers.remove(&peer);
+                }
             }
         }
     }

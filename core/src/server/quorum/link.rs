@@ -1,10 +1,11 @@
 //! One connection on the quorum port: writes the send queue, reads packets, and streams snapshots in between.
 //!
-//! The only packet interpreted here is SNAP, because raw snapshot data follows it.
+//! Three packets are interpreted here: SNAP, because raw snapshot data follows it, and FOLLOWERINFO and OBSERVERINFO,
+//! because a learner must be authorized before Zab registers it.
 
 use std::io::{self, Read, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -14,16 +15,18 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::authorization::PeerCredentials;
 use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
 use super::queue::{SendItem, SendQueue};
 use super::security::{self, PeerStream, PeerWriter};
 use super::snapshots::SnapshotSource;
 use super::{TransportState, login};
+use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::quorum::{SNAPSHOT_SIGNATURE, ZabPacket, missing_packet_bytes, take_packet};
-use crate::zab::{LinkId, ZabInput};
+use crate::zab::{LinkId, ServerId, ZabInput};
 
 /// Minimum interval between liveness reports while a partial packet or snapshot arrives, or a long write progresses.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,6 +49,8 @@ pub(super) struct QuorumLink {
     pub(super) needs_wake: AtomicBool,
     /// Whether this member has sent ACKEPOCH, which a snapshot may answer.
     pub(super) has_requested_history: AtomicBool,
+    /// The id of the learner on an accepted link, once it is authorized.
+    pub(super) learner: OnceLock<ServerId>,
     pub(super) closed: CancellationToken,
     /// Whether the link is read. False while backpressure has paused reads.
     pub(super) read_enabled: watch::Sender<bool>,
@@ -62,21 +67,24 @@ struct PacketBatch {
 
 /// Which side opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LinkDirection {
+enum LinkDirection {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
     /// Opened by this member, to its leader. In the other direction, a snapshot is accepted only on request.
     Dialled,
 }
 
-/// Runs a link until it closes. `input` holds the bytes already read from `stream`.
+/// Runs a link until it closes. `input` holds the bytes already read from `stream`. An accepted connection has a
+/// `slot`, which is released when the learner has identified itself.
 pub(super) async fn run(
     shared: &TransportState,
     link: &QuorumLink,
     stream: PeerStream,
     input: BytesMut,
-    direction: LinkDirection,
+    slot: Option<ConnectionSlot>,
 ) -> io::Result<()> {
+    let direction = if slot.is_some() { LinkDirection::Accepted } else { LinkDirection::Dialled };
+    let unidentified = slot.map(|slot| (PeerCredentials::of(&stream), slot));
     let (read, write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
     let reader = LinkReader {
@@ -86,6 +94,7 @@ pub(super) async fn run(
         input,
         sender: PeerInputSender::new(&shared.inputs, max_queued_bytes),
         last_liveness_report: Instant::now(),
+        unidentified,
     };
     tokio::select! {
         ended = reader.run(direction) => ended,
@@ -172,6 +181,8 @@ struct LinkReader<'a> {
     input: BytesMut,
     sender: PeerInputSender,
     last_liveness_report: Instant,
+    /// The credentials and the slot of an accepted peer that has not identified itself yet.
+    unidentified: Option<(PeerCredentials, ConnectionSlot)>,
 }
 
 impl LinkReader<'_> {
@@ -186,6 +197,10 @@ impl LinkReader<'_> {
             {
                 return Err(io::Error::other("a learner sent a snapshot"));
             }
+            if self.unidentified.is_some() {
+                let claimed: Vec<ServerId> = packets.iter().filter_map(claimed_id).collect();
+                self.identify(claimed).await?;
+            }
             self.sender.send(packets, length).await;
             if let Some(zxid) = snapshot {
                 self.snapshot(zxid).await?;
@@ -193,6 +208,17 @@ impl LinkReader<'_> {
             self.wait_until_read_enabled().await;
             batch = self.packets().await?;
         }
+        Ok(())
+    }
+
+    /// Authorizes the peer for each id that it has claimed. The link is then no longer evictable.
+    async fn identify(&mut self, claimed: Vec<ServerId>) -> io::Result<()> {
+        let Some(&first) = claimed.first() else { return Ok(()) };
+        let Some((credentials, _slot)) = self.unidentified.take() else { return Ok(()) };
+        for id in claimed {
+            credentials.authorize(self.shared, id).await?;
+        }
+        self.link.learner.get_or_init(|| first);
         Ok(())
     }
 
@@ -309,6 +335,17 @@ impl LinkReader<'_> {
             permit.send(self.input.split().freeze());
             self.report_liveness().await;
         }
+    }
+}
+
+/// Returns the server id in a FOLLOWERINFO or OBSERVERINFO packet.
+fn claimed_id(input: &ZabInput) -> Option<ServerId> {
+    match input {
+        ZabInput::Packet {
+            packet: ZabPacket::FollowerInfo { info, .. } | ZabPacket::ObserverInfo { info, .. },
+            ..
+        } => Some(info.server_id),
+        _ => None,
     }
 }
 

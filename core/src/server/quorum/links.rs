@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::link::{self, LinkDirection, QuorumLink};
+use super::link::{self, QuorumLink};
 use super::queue::SendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::SnapshotSource;
 use super::{TransportState, dial};
+use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::{LinkId, ServerId, ZabInput};
@@ -22,8 +23,6 @@ use crate::zab::{LinkId, ServerId, ZabInput};
 /// Number of open links at which incoming connections are refused. Bounds the memory that peers can make this member
 /// use.
 const MAX_LINKS: usize = 256;
-/// Maximum number of accepted connections that have not yet authenticated, if quorum authentication is enabled.
-const MAX_PENDING_LOGINS: usize = 128;
 /// How long a closing link may take to write its queued data.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -34,19 +33,11 @@ pub(super) struct QuorumLinks {
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
-    pending_logins: Arc<Semaphore>,
 }
 
 impl QuorumLinks {
     pub(super) fn new(shared: Arc<TransportState>) -> Self {
-        let pending_logins = Arc::new(Semaphore::new(MAX_PENDING_LOGINS));
-        QuorumLinks {
-            shared,
-            table: Mutex::default(),
-            next_id: AtomicU64::new(1),
-            dialling: Mutex::default(),
-            pending_logins,
-        }
+        QuorumLinks { shared, table: Mutex::default(), next_id: AtomicU64::new(1), dialling: Mutex::default() }
     }
 
     pub(super) fn send(&self, link: LinkId, packet: &ZabPacket) {
@@ -96,26 +87,35 @@ impl QuorumLinks {
         });
     }
 
+    /// Closes the links of learners that may no longer join.
+    pub(super) fn close_unlisted(&self) {
+        for link in self.table().values() {
+            if let Some(&learner) = link.learner.get()
+                && !self.shared.may_join(learner)
+            {
+                tracing::info!(learner, "learner is no longer a member; closing its connection");
+                link.closed.cancel();
+            }
+        }
+    }
+
     /// Handles an incoming connection, authenticating the peer if configured.
-    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream) {
+    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, slot: ConnectionSlot) {
         if self.table().len() >= MAX_LINKS {
             tracing::warn!("too many connections on the quorum port; closing the new connection");
             return;
         }
         let accepted = |link| ZabInput::Accepted { link };
         let Some(auth) = self.shared.settings.auth.clone() else {
-            return self.open(stream, BytesMut::new(), LinkDirection::Accepted, accepted);
-        };
-        let Ok(permit) = Arc::clone(&self.pending_logins).try_acquire_owned() else {
-            tracing::warn!("too many unauthenticated connections on the quorum port; closing the new connection");
-            return;
+            return self.open(stream, BytesMut::new(), Some(slot), accepted);
         };
         let links = Arc::clone(self);
-        self.shared.spawn(async move {
-            let (_permit, mut stream, mut input) = (permit, stream, BytesMut::new());
+        self.shared.spawn_evictable(slot.eviction(), async move {
+            let (mut stream, mut input) = (stream, BytesMut::new());
             let (timeout, hosts) = (links.shared.settings.init_timeout, links.shared.addresses.hosts());
-            match auth.authenticate_incoming(&mut stream, &mut input, timeout, &hosts).await {
-                Ok(()) => links.open(stream, input, LinkDirection::Accepted, accepted),
+            let failed_logins = &links.shared.failed_logins;
+            match auth.authenticate_incoming(&mut stream, &mut input, timeout, &hosts, failed_logins).await {
+                Ok(()) => links.open(stream, input, Some(slot), accepted),
                 Err(error) => tracing::warn!(%error, "authentication failed; closing quorum connection"),
             }
         });
@@ -134,7 +134,7 @@ impl QuorumLinks {
             };
             match dialled {
                 Ok((stream, input)) => {
-                    links.open(stream, input, LinkDirection::Dialled, |link| ZabInput::Connected { link, leader });
+                    links.open(stream, input, None, |link| ZabInput::Connected { link, leader });
                 }
                 Err(error) => {
                     tracing::warn!(leader, %error, "cannot connect to the leader's quorum port");
@@ -156,12 +156,13 @@ impl QuorumLinks {
         Ok((stream, input))
     }
 
-    /// Registers a link and spawns its task. `input` holds the bytes already read from `stream`.
+    /// Registers a link and spawns its task. `input` holds the bytes already read from `stream`. An accepted connection
+    /// has a `slot`.
     fn open(
         self: &Arc<Self>,
         stream: PeerStream,
         input: BytesMut,
-        direction: LinkDirection,
+        slot: Option<ConnectionSlot>,
         opened: impl FnOnce(LinkId) -> ZabInput,
     ) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -170,7 +171,8 @@ impl QuorumLinks {
             queue: SendQueue::default(),
             needs_wake: AtomicBool::new(false),
             has_requested_history: AtomicBool::new(false),
-            closed: CancellationToken::new(),
+            learner: OnceLock::new(),
+            closed: slot.as_ref().map_or_else(CancellationToken::new, ConnectionSlot::eviction),
             read_enabled: watch::Sender::new(true),
         });
         self.table().insert(id, Arc::clone(&link));
@@ -180,7 +182,7 @@ impl QuorumLinks {
             let ended = tokio::select! {
                 // On a slow machine both branches may be ready. Prefer writing the remaining data.
                 biased;
-                ended = link::run(&links.shared, &link, stream, input, direction) => ended,
+                ended = link::run(&links.shared, &link, stream, input, slot) => ended,
                 () = link.closed.cancelled() => Ok(()),
             };
             if let Err(error) = ended {

@@ -15,9 +15,14 @@ use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::PeerStream;
 use crate::server::ServerError;
+use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
 use crate::wire::HostPort;
 
+/// Limits the data that waits in the kernel for a slow link. Pings queue behind it, so it counts as lag.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 256 << 10;
 /// Delay between attempts to bind a port, as in ZooKeeper.
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
@@ -26,7 +31,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The host that is bound if `quorumListenOnAllIPs` is set.
 const WILDCARD_HOST: &str = "0.0.0.0";
 /// Listen backlog of both ports.
-const BACKLOG: u32 = 1024;
+const BACKLOG: u32 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum PeerPortKind {
@@ -42,11 +47,17 @@ pub(super) struct PeerListeners {
     elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
     open: Mutex<BTreeMap<ListenAddress, DropGuard>>,
+    /// Slots for the connections whose peer has not authenticated and identified itself yet.
+    election_slots: Arc<ConnectionSlots>,
+    quorum_slots: Arc<ConnectionSlots>,
 }
 
 impl PeerListeners {
     pub(super) fn new(shared: Arc<TransportState>, elections: ElectionPortHandle, links: Arc<QuorumLinks>) -> Self {
-        PeerListeners { shared, elections, links, open: Mutex::default() }
+        let handshakes = DescriptorBudget::current().peer_handshakes();
+        let election_slots = ConnectionSlots::new("election", handshakes);
+        let quorum_slots = ConnectionSlots::new("quorum", handshakes);
+        PeerListeners { shared, elections, links, open: Mutex::default(), election_slots, quorum_slots }
     }
 
     /// Opens and closes listeners to match this member's current addresses and role.
@@ -123,10 +134,14 @@ impl PeerListeners {
 
     fn accept(&self, port: PeerPortKind, listener: TcpListener, closed: CancellationToken) {
         let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
-        let on_accepted = move |stream: PeerStream| match port {
-            PeerPortKind::Election => elections.accepted(stream),
-            PeerPortKind::Quorum => links.accepted(stream),
+        let on_accepted = move |stream: PeerStream, slot: ConnectionSlot| match port {
+            PeerPortKind::Election => elections.accepted(stream, slot),
+            PeerPortKind::Quorum => links.accepted(stream, slot),
         };
+        let slots = Arc::clone(match port {
+            PeerPortKind::Election => &self.election_slots,
+            PeerPortKind::Quorum => &self.quorum_slots,
+        });
         let shared = Arc::clone(&self.shared);
         self.shared.spawn(async move {
             loop {
@@ -134,9 +149,19 @@ impl PeerListeners {
                     accepted = listener.accept() => accepted,
                     () = closed.cancelled() => return,
                 };
-                match accepted.and_then(|(stream, remote)| stream.set_nodelay(true).map(|()| (stream, remote))) {
-                    Ok((stream, _)) if shared.security.is_plain() => on_accepted(PeerStream::Left(stream)),
-                    Ok((stream, remote)) => open(&shared, port, stream, remote, on_accepted.clone()),
+                match accepted {
+                    Ok((stream, remote)) => {
+                        let Some(slot) = slots.acquire(remote.ip()).await else { continue };
+                        // This fails only if the peer has already disconnected, which the first read reports.
+                        let _ = stream.set_nodelay(true);
+                        #[cfg(target_os = "linux")]
+                        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
+                        if shared.security.is_plain() {
+                            on_accepted(PeerStream::Left(stream), slot);
+                        } else {
+                            open(&shared, port, stream, remote, slot, on_accepted.clone());
+                        }
+                    }
                     Err(error) => {
                         tracing::warn!(%error, ?port, "cannot accept a connection from another member");
                         tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -154,20 +179,16 @@ fn open(
     port: PeerPortKind,
     stream: TcpStream,
     remote: SocketAddr,
-    on_accepted: impl FnOnce(PeerStream) + Send + 'static,
+    slot: ConnectionSlot,
+    on_accepted: impl FnOnce(PeerStream, ConnectionSlot) + Send + 'static,
 ) {
-    let Ok(permit) = Arc::clone(&shared.tls_handshakes).try_acquire_owned() else {
-        tracing::warn!(%remote, ?port, "too many pending TLS handshakes from members; closing the new connection");
-        return;
-    };
     let this = Arc::clone(shared);
-    shared.spawn(async move {
+    shared.spawn_evictable(slot.eviction(), async move {
         let hosts = this.addresses.hosts();
         let opened =
             tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, remote, &hosts)).await;
-        drop(permit);
         match opened {
-            Ok(Ok(stream)) => on_accepted(stream),
+            Ok(Ok(stream)) => on_accepted(stream, slot),
             Ok(Err(error)) => {
                 tracing::warn!(
                     %remote,

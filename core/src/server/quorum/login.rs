@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::security::PeerStream;
+use super::security::{PeerStream, tcp};
 use crate::security::kerberos::{AcceptStep, GssAcceptor, GssInitiator};
 use crate::security::sasl::{DigestChallenge, DigestLogin, KerberosConfig, SaslService, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
 use crate::server::config::{QuorumAuthConfig, QuorumAuthMechanism};
+use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::wire::Secret;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
@@ -46,6 +47,7 @@ impl QuorumAuthConfig {
         input: &mut BytesMut,
         timeout: Duration,
         hosts: &[String],
+        failed_logins: &FailedLogins,
     ) -> io::Result<()> {
         let start_timeout = if self.is_required { timeout } else { timeout.min(LOGIN_START_TIMEOUT) };
         let wants_to_log_in = match tokio::time::timeout(start_timeout, begins_login(stream, input)).await {
@@ -55,16 +57,18 @@ impl QuorumAuthConfig {
         if !wants_to_log_in {
             return if self.is_required { Err(io::Error::other(LOGIN_REQUIRED)) } else { Ok(()) };
         }
-        let verified = tokio::time::timeout(timeout, self.verify(stream, input, hosts)).await;
+        let remote = tcp(stream).peer_addr()?;
+        let verified = tokio::time::timeout(timeout, self.verify(stream, input, hosts, failed_logins)).await;
         match verified.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(user) => tracing::debug!(user, "member authenticated"),
             Err(error) => {
                 // The peer may already have disconnected.
                 let _ = send(stream, QuorumAuthStatus::Failed, Some(Secret::default())).await;
                 if self.is_required {
-                    return Err(io::Error::other(format!("member authentication failed: {error}")));
+                    return Err(io::Error::other(format!("member authentication failed: {error} (from {remote})")));
                 }
                 tracing::warn!(
+                    %remote,
                     %error,
                     "member authentication failed; keeping the connection because quorum.auth.serverRequireSasl is off"
                 );
@@ -73,9 +77,15 @@ impl QuorumAuthConfig {
         Ok(())
     }
 
-    async fn verify(&self, stream: &mut PeerStream, input: &mut BytesMut, hosts: &[String]) -> io::Result<String> {
+    async fn verify(
+        &self,
+        stream: &mut PeerStream,
+        input: &mut BytesMut,
+        hosts: &[String],
+        failed_logins: &FailedLogins,
+    ) -> io::Result<String> {
         match &self.mechanism {
-            QuorumAuthMechanism::Passwords { users, .. } => check_password(stream, input, users).await,
+            QuorumAuthMechanism::Passwords { users, .. } => check_password(stream, input, users, failed_logins).await,
             QuorumAuthMechanism::Kerberos { server, .. } => check_ticket(stream, input, server, hosts).await,
         }
     }
@@ -97,7 +107,13 @@ async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &Di
     Ok(())
 }
 
-async fn check_password(stream: &mut PeerStream, input: &mut BytesMut, users: &SaslUsers) -> io::Result<String> {
+async fn check_password(
+    stream: &mut PeerStream,
+    input: &mut BytesMut,
+    users: &SaslUsers,
+    failed_logins: &FailedLogins,
+) -> io::Result<String> {
+    let remote = tcp(stream).peer_addr()?;
     // The first token is empty and is ignored.
     receive(stream, input).await?;
     let challenge = DigestChallenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
@@ -105,7 +121,9 @@ async fn check_password(stream: &mut PeerStream, input: &mut BytesMut, users: &S
     let answer = receive(stream, input).await?.token.unwrap_or_default();
     let refused =
         |refused| io::Error::other(format!("{refused}: see user_NAME in the section QuorumServer of the JAAS file"));
-    let verified = challenge.verify(&answer, users).map_err(refused)?;
+    let verified = challenge.verify(&answer, users);
+    failed_logins.record_and_wait(remote.ip(), verified.is_err()).await;
+    let verified = verified.map_err(refused)?;
     send(stream, QuorumAuthStatus::Success, Some(verified.token)).await?;
     Ok(verified.user)
 }

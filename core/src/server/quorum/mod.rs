@@ -30,6 +30,7 @@
 //! [`zab::ZabPeer`]: crate::zab::ZabPeer
 
 mod addresses;
+mod authorization;
 mod dial;
 mod election_connection;
 mod election_port;
@@ -52,12 +53,12 @@ use std::time::Duration;
 use addresses::PeerAddresses;
 use election_port::ElectionPortHandle;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::ServerError;
 use crate::server::config::QuorumAuthConfig;
+use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{VoteNotification, ZabPacket};
@@ -73,16 +74,15 @@ pub(crate) use snapshots::{SnapshotSource, SnapshotStore};
 /// Interval at which `flush` polls the send queues.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Maximum number of concurrent incoming TLS handshakes.
-const MAX_TLS_HANDSHAKES: usize = 128;
+/// How long a removed member stays connected if only listed servers may join, so that it learns of its removal.
+const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 
 /// State shared by all tasks of the transport.
 struct TransportState {
     settings: TransportSettings,
     addresses: PeerAddresses,
     security: Arc<PeerSecurity>,
-    /// Permits for incoming TLS handshakes.
-    tls_handshakes: Arc<Semaphore>,
+    failed_logins: FailedLogins,
     inputs: PeerInputSink,
     snapshots: Arc<dyn SnapshotStore>,
     runtime: Handle,
@@ -94,6 +94,18 @@ impl TransportState {
     /// Spawns a task that is cancelled when the transport stops. May be called from outside the runtime.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
+    }
+
+    /// Spawns a task for a connection that has not authenticated yet. `eviction` cancels the task.
+    fn spawn_evictable(&self, eviction: CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(async move {
+            eviction.run_until_cancelled(task).await;
+        });
+    }
+
+    /// Returns true if server `id` is a member or an allowed observer, or if members need not authenticate.
+    fn may_join(&self, id: ServerId) -> bool {
+        !self.settings.requires_authentication() || !self.addresses.hosts_of(id).is_empty()
     }
 }
 
@@ -120,16 +132,17 @@ impl QuorumTransport {
         inputs: PeerInputSink,
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Result<Self, ServerError> {
+        settings.warn_if_peers_are_unverified();
         let tls = settings.tls.clone();
         let security = tokio::task::spawn_blocking(move || PeerSecurity::new(&tls)).await;
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
         let shared = Arc::new(TransportState {
             security,
-            tls_handshakes: Arc::new(Semaphore::new(MAX_TLS_HANDSHAKES)),
-            addresses: PeerAddresses::new(settings.server_id, &settings.ensemble),
+            addresses: PeerAddresses::new(settings.server_id, &settings.ensemble, settings.allowed_observers.clone()),
             settings,
             inputs,
             snapshots,
+            failed_logins: FailedLogins::default(),
             runtime: Handle::current(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -194,7 +207,7 @@ impl QuorumTransport {
         self.links.disconnect(link);
     }
 
-    /// Updates the member list. Open connections stay open.
+    /// Updates the member list. Connections stay open, unless their server may no longer join.
     ///
     /// If this member's addresses or role changed, the listeners are rebound, retrying once per second until they
     /// succeed.
@@ -205,6 +218,14 @@ impl QuorumTransport {
                 // `open` cannot fail, because 0 means unlimited attempts.
                 let _ = listeners.open(0).await;
             });
+            if self.shared.settings.requires_authentication() {
+                let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
+                self.shared.spawn(async move {
+                    tokio::time::sleep(REMOVAL_DELAY).await;
+                    elections.close_unlisted();
+                    links.close_unlisted();
+                });
+            }
         }
         self.elections.members_changed();
     }

@@ -135,8 +135,9 @@ impl PeerTls {
             && !certificate_matches_peer(certificate, remote.ip(), hosts).await
         {
             return Err(io::Error::other(format!(
-                "the connecting peer's certificate matches neither its address {} nor any member's host: reissue \
-                 it, or set ssl.quorum.clientHostnameVerification=false",
+                "the connecting peer's certificate matches neither its address {} nor any member's host: if the \
+                 peer is a new server, add it to the member list or to quorum.allowedObservers; if it is a member, \
+                 reissue its certificate for the host in its server.N line",
                 remote.ip()
             )));
         }
@@ -184,6 +185,15 @@ pub(super) fn tcp(stream: &PeerStream) -> &TcpStream {
         Either::Right(stream) => stream.get_ref().0,
         #[cfg(not(feature = "tls"))]
         Either::Right(stream) => stream,
+    }
+}
+
+/// Returns the peer's certificate, if the stream uses TLS and the peer presented one.
+#[cfg(feature = "tls")]
+pub(super) fn certificate(stream: &PeerStream) -> Option<&rustls::pki_types::CertificateDer<'static>> {
+    match stream {
+        Either::Left(_) => None,
+        Either::Right(stream) => peer_certificate(stream),
     }
 }
 

@@ -1,9 +1,11 @@
 //! Settings of the quorum transport and of Zab, derived from the server configuration.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::QuorumAuthConfig;
+use crate::security::tls::ClientAuth;
 use crate::server::ServerConfig;
 use crate::server::config::ServerTlsConfig;
 use crate::wire::ensemble::EnsembleConfig;
@@ -37,10 +39,32 @@ pub(crate) struct TransportSettings {
     pub(crate) leader_timeout: Duration,
     /// `quorum.auth.*`: authentication between members. `None` if disabled.
     pub(crate) auth: Option<Arc<QuorumAuthConfig>>,
+    /// `quorum.allowedObservers`: the hosts of the servers that may join without being members.
+    pub(crate) allowed_observers: BTreeMap<ServerId, String>,
     /// Maximum packet size on the quorum port, in bytes.
     pub(crate) max_packet_bytes: usize,
     /// `sslQuorum`, `portUnification`, `ssl.quorum.*`: TLS mode and certificates.
     pub(crate) tls: ServerTlsConfig,
+}
+
+impl TransportSettings {
+    /// Returns true if `sslQuorum` or `quorum.auth.serverRequireSasl` is on. Only listed servers may then join.
+    pub(super) fn requires_authentication(&self) -> bool {
+        self.tls.quorum || self.auth.as_ref().is_some_and(|auth| auth.is_required)
+    }
+
+    /// Logs a warning if members use TLS, but nothing ties a peer to the server that it claims to be.
+    pub(super) fn warn_if_peers_are_unverified(&self) {
+        let members = &self.tls.members;
+        let verifies_certificates = members.verify_client_names && members.client_auth == ClientAuth::Need;
+        if self.tls.quorum && !verifies_certificates && self.auth.as_ref().is_none_or(|auth| !auth.is_required) {
+            tracing::warn!(
+                "any peer that completes a TLS handshake can act as a member: set ssl.quorum.clientAuth=need, and \
+                 either turn on both ssl.quorum.hostnameVerification and ssl.quorum.clientHostnameVerification, or \
+                 use a CA that signs only for members"
+            );
+        }
+    }
 }
 
 /// The settings needed to run a server as a member of an ensemble.
@@ -84,6 +108,7 @@ impl MemberSettings {
             init_timeout: ticks(init),
             leader_timeout: ticks(quorum.leader_connect_limit_ticks.unwrap_or(init)),
             auth: quorum.auth.clone().map(Arc::new),
+            allowed_observers: quorum.allowed_observers.clone(),
             max_packet_bytes: config.max_entry_bytes(),
             tls: config.tls.clone(),
         };

@@ -1,7 +1,8 @@
-//! The server's metrics, audit log and clock.
+//! The server's metrics, audit log, record of failed logins, and clock.
 
 pub(crate) mod audit;
 pub(crate) mod clock;
+pub(crate) mod failed_logins;
 pub(crate) mod metrics;
 
 pub(crate) mod user;

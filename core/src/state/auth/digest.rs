@@ -37,10 +37,10 @@ impl FromStr for DigestAlgorithm {
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         Ok(match name.to_ascii_uppercase().as_str() {
             "SHA" | "SHA1" | "SHA-1" => Self::Sha1,
-            "SHA-224" => Self::Sha224,
-            "SHA-256" => Self::Sha256,
-            "SHA-384" => Self::Sha384,
-            "SHA-512" => Self::Sha512,
+            "SHA224" | "SHA-224" => Self::Sha224,
+            "SHA256" | "SHA-256" => Self::Sha256,
+            "SHA384" | "SHA-384" => Self::Sha384,
+            "SHA512" | "SHA-512" => Self::Sha512,
             _ => return Err(UnknownDigestAlgorithm),
         })
     }
@@ -60,4 +60,18 @@ impl DigestAlgorithm {
         let user = credentials.split(':').next().unwrap_or_default();
         format!("{user}:{digest}")
     }
+}
+
+/// Returns whether the digest id `id` was computed from credentials without a colon.
+pub(super) fn has_no_user(id: &str) -> bool {
+    let Some((name, hash)) = id.split_once(':') else { return true };
+    // Each algorithm has its own length in Base64.
+    let algorithm = match hash.len() {
+        40 => DigestAlgorithm::Sha224,
+        44 => DigestAlgorithm::Sha256,
+        64 => DigestAlgorithm::Sha384,
+        88 => DigestAlgorithm::Sha512,
+        _ => DigestAlgorithm::Sha1,
+    };
+    algorithm.id(name) == id
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use subtle::ConstantTimeEq;
 
+use super::session::SessionPasswords;
 use crate::wire::{Acl, Id, Perms, Secret};
 
 /// The error for an ACL that cannot be set on a znode.
@@ -43,6 +44,8 @@ pub struct AuthConfig {
     /// Schemes of which a client must use at least one before it may send any request other than authentication
     /// (`enforce.auth.schemes`). If empty, authentication is optional.
     pub enforced_schemes: Vec<String>,
+    /// The passwords with which clients resume their sessions.
+    pub session_passwords: SessionPasswords,
 }
 
 impl Default for AuthConfig {
@@ -57,6 +60,7 @@ impl Default for AuthConfig {
             x509: false,
             skip_acl: false,
             enforced_schemes: Vec::new(),
+            session_passwords: SessionPasswords::default(),
         }
     }
 }
@@ -177,6 +181,21 @@ pub fn user_name(id: &Id) -> &str {
         "super" => "",
         _ => &id.id,
     }
+}
+
+/// Returns the user name of `id` for a log. It is empty for digest credentials without a colon, because their whole
+/// text, which may be a password, takes the place of the name.
+pub fn loggable_name(id: &Id) -> &str {
+    if id.scheme == "digest" && digest::has_no_user(&id.id) { "" } else { user_name(id) }
+}
+
+/// Returns whether `ids`, the result of one authentication, has the super user's name but not its password.
+///
+/// The `digest` scheme accepts any password, so this is the only wrong digest password that a server can recognize.
+pub fn is_wrong_super_password(config: &AuthConfig, ids: &[Id]) -> bool {
+    let super_name = config.super_digest.as_deref().and_then(|digest| digest.split(|byte| *byte == b':').next());
+    ids.iter().all(|id| id.scheme != "super")
+        && ids.iter().any(|id| id.scheme == "digest" && Some(user_name(id).as_bytes()) == super_name)
 }
 
 /// Returns whether `id` is `world:anyone`.

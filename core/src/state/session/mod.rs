@@ -5,5 +5,5 @@ mod identity;
 mod tracker;
 
 pub(crate) use id_map::IdMap;
-pub use identity::{SessionIdGenerator, password, password_matches};
+pub use identity::{SessionIdGenerator, SessionPasswords, SessionSecretMode, password};
 pub use tracker::{SessionTouchError, SessionTracker};

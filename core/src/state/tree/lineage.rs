@@ -213,7 +213,9 @@ mod tests {
                 progress = cursor.next_batch(&leader, 1, |visited| {
                     loader.node(visited.path, None, -1, visited.node.persisted()).is_ok()
                 });
-                steps(3).iter().for_each(|step| apply(&mut leader, 2, 1, step));
+                for step in steps(3) {
+                    apply(&mut leader, 2, 1, &step);
+                }
             }
             let lineage = own.lineage(tree(1, &known).last_zxid(), &loader.finish(cursor.start()).unwrap());
             assert!(!matches!(lineage, Lineage::Conflict { .. }), "seed {seed}: {lineage:?}");

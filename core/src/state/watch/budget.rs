@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The key under which connections share a watch budget. The caller chooses it; the server uses the client's IP
-/// address.
+/// address, or a key for each connection if the client is behind a proxy.
 pub type WatchBudgetKey = u128;
 
 /// Estimated memory overhead of a watch in the tables, in bytes, in addition to its path.

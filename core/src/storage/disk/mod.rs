@@ -21,6 +21,11 @@ pub use real::RealDisk;
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Opens a file for writing, creating it or truncating it to zero length.
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>>;
+    /// Like [`Disk::create`], but gives the file the permissions of `model`, and its owner and group where allowed. A
+    /// missing `model` is ignored.
+    fn create_like(&self, path: &Path, _model: &Path) -> io::Result<Box<dyn WritableFile>> {
+        self.create(path)
+    }
     /// Opens a file for reading, starting at byte `offset`.
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>>;
     /// Returns the first byte offset at or after `offset` that is not in a hole, or the end of the file if only a hole
@@ -91,7 +96,7 @@ pub(super) fn write_atomically<T>(
     write: impl FnOnce(&mut dyn WritableFile) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let temporary = temporary(path);
-    let mut file = disk.create(&temporary).map_err(Error::io("create", &temporary))?;
+    let mut file = disk.create_like(&temporary, path).map_err(Error::io("create", &temporary))?;
     let written = write(file.as_mut()).and_then(|value| {
         file.sync_data().map_err(Error::io("sync", &temporary))?;
         Ok(value)

@@ -1,14 +1,19 @@
 //! The `Disk` implementation for the real file system. The server accesses its data directories only through it.
 #![expect(clippy::disallowed_methods, reason = "this module implements `Disk` on top of `std::fs`")]
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
 use rustix::io::Errno;
 
 use super::{DirLock, Disk, WritableFile};
+
+/// The modes of new files and directories, before the umask. Other users get no access, because the data includes
+/// ACL-protected znodes. The group keeps its access, which Kubernetes' `fsGroup` relies on.
+const FILE_MODE: u32 = 0o660;
+const DIR_MODE: u32 = 0o770;
 
 /// A `Disk` backed by the operating system's file system.
 #[derive(Debug, Clone, Copy, Default)]
@@ -19,7 +24,19 @@ struct RealFileWriter(File);
 
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
-        Ok(Box::new(RealFileWriter(File::create(path)?)))
+        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
+        Ok(Box::new(RealFileWriter(file)))
+    }
+
+    fn create_like(&self, path: &Path, model: &Path) -> io::Result<Box<dyn WritableFile>> {
+        let Ok(model) = fs::metadata(model) else { return self.create(path) };
+        // A leftover file may be read-only, or open in another process. If it cannot be removed, `open` fails.
+        let _ = fs::remove_file(path);
+        let file = OpenOptions::new().write(true).create_new(true).mode(model.mode() & 0o600).open(path)?;
+        // Only root can change the owner, and some file systems have neither owners nor modes.
+        let _ = fchown(&file, Some(model.uid()), Some(model.gid())).or_else(|_| fchown(&file, None, Some(model.gid())));
+        let _ = file.set_permissions(model.permissions());
+        Ok(Box::new(RealFileWriter(file)))
     }
 
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>> {
@@ -82,7 +99,7 @@ impl Disk for RealDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
         let missing: Vec<&Path> = missing.collect();
-        fs::create_dir_all(dir)?;
+        DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
         missing.into_iter().filter_map(Path::parent).try_for_each(|parent| {
             let is_current_dir = parent.as_os_str().is_empty();
             self.sync_dir(if is_current_dir { Path::new(".") } else { parent })

@@ -56,6 +56,7 @@ enum LearnerHandlerStage {
 
 /// The leader's state for one connected learner, like ZooKeeper's `LearnerHandler`.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct LearnerHandler {
     id: ServerId,
     observer: bool,
@@ -246,6 +247,13 @@ impl Leader {
     /// Returns whether server `id` is a synced follower. It need not be a voter yet.
     pub(super) fn has_synced(&self, id: ServerId) -> bool {
         self.learners.values().any(|learner| learner.id == id && learner.is_synced())
+    }
+
+    /// Returns whether server `id` has finished syncing, as a follower or as an observer.
+    pub(super) fn has_caught_up(&self, id: ServerId) -> bool {
+        self.learners.values().any(|learner| {
+            learner.id == id && matches!(learner.stage, LearnerHandlerStage::Synced | LearnerHandlerStage::Active)
+        })
     }
 
     #[cfg(test)]

@@ -12,12 +12,19 @@ use super::{JAR_DIR, ZooKeeperInstall};
 
 /// A program that runs `multi` and `multiRead` through ZooKeeper's Java client, and prints one line per result.
 const MULTI_SESSION: &str = include_str!("MultiSession.java");
+const LATENCY: &str = include_str!("Latency.java");
 const TLS_VERDICTS: &str = include_str!("TlsVerdicts.java");
 
 impl ZooKeeperInstall {
     /// Runs `MultiSession.java` against `hosts` and returns its output lines.
     pub fn multi_session(&self, hosts: &str) -> io::Result<Vec<String>> {
         output_lines(self.program("MultiSession", MULTI_SESSION, &[])?.arg(hosts))
+    }
+
+    /// Runs `Latency.java` against `hosts`, over TLS if a client `properties` file is given. Returns one line per
+    /// workload: its name, and its slowest call in milliseconds.
+    pub fn latencies(&self, hosts: &str, properties: Option<&Path>) -> io::Result<Vec<String>> {
+        output_lines(self.program("Latency", LATENCY, &[])?.arg(hosts).args(properties))
     }
 
     /// Connects ZooKeeper's Java client to each TLS port on 127.0.0.1. Returns its verdict on each server certificate:

@@ -23,6 +23,7 @@ const CURATOR_CROWD: &str = include_str!("CuratorCrowd.java");
 const CURATOR_PARTNER: &str = include_str!("CuratorPartner.java");
 const CURATOR_PEER: &str = include_str!("CuratorPeer.java");
 const KAZOO_CONSUMER: &str = include_str!("kazoo_consumer.py");
+const KAZOO_LATENCY: &str = include_str!("kazoo_latency.py");
 const KAZOO_SESSION: &str = include_str!("kazoo_session.py");
 const KAZOO_PEER: &str = include_str!("kazoo_peer.py");
 
@@ -136,6 +137,12 @@ impl KazooInstall {
         let source = folder.path().join("kazoo_session.py");
         fs::write(&source, KAZOO_SESSION)?;
         output_lines(Command::new(PYTHON).arg(&source).arg(hosts).args(files).stdin(Stdio::null()))
+    }
+
+    /// Runs `kazoo_latency.py`, over TLS if `files` are given as for `run_recipes_over_tls`. Returns one line per
+    /// workload: its name, and its slowest call in milliseconds.
+    pub fn latencies(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
+        output_lines(Command::new(PYTHON).args(["-c", KAZOO_LATENCY, hosts]).args(files).stdin(Stdio::null()))
     }
 
     /// Returns the command for Kazoo's consumer in `harness queue-rate`. `kind` selects the `locking` or the `plain`

@@ -53,6 +53,40 @@ async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the old log was never purged, because the tree cannot advance during a sync, and because the
+/// waiting transactions did not count as a shortage.
+#[tokio::test(flavor = "multi_thread")]
+async fn rejoining_member_makes_room_for_the_writes_that_it_lacks() -> TestResult {
+    for is_restarted in [true, false] {
+        let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
+        let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
+        std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
+        ensemble.start_members(&[2, 3])?;
+        ensemble.wait_until_all_serve()?;
+        let leader = ensemble.rejoin(1)?;
+        let client = ensemble.connect_to(&[leader]).await?;
+        client.create("/node", "", CreateMode::Persistent).await?;
+        // Each part fits on the disk, and the second is small enough for a DIFF sync.
+        write(&client, 650).await?;
+        ensemble.wait_until_in_sync()?;
+        ensemble.member(1).pause()?;
+        let is_dropped = |it: &ProcessEnsemble| {
+            it.member(leader).metric("synced_followers").is_ok_and(|count| count.as_deref() == Some("1"))
+        };
+        ensemble.wait("member 1 was not dropped", |it| is_dropped(it).then_some(()))?;
+        write(&client, 400).await?;
+        if is_restarted {
+            ensemble.member_mut(1).kill9()?;
+            ensemble.member_mut(1).start()?;
+        } else {
+            ensemble.member(1).resume()?;
+        }
+        let last = client.get_data("/node").await?.1.mzxid;
+        ensemble.wait("member 1 did not catch up", |it| it.member(1).health().filter(|health| health.zxid >= last))?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };

@@ -132,9 +132,54 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     assert_eq!(ensemble.wait_until_all_serve()?, 2);
     let client = ensemble.connect_to(&[1, 2]).await?;
     create_znodes(&client, 1).await?;
+    // With this record, member 3 might know that the lost writes were committed, and would then refuse the leader.
+    let _ = fs::remove_file(ensemble.member(3).version_dir().join("committedZxid"));
     ensemble.rejoin(3)?;
     ensemble.wait_until_consistent()?;
     assert_eq!(count(&client).await?, 3 * BATCH + 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so() -> TestResult {
+    let (mut ensemble, client) = lagging_ensemble(three()?).await?;
+    // A member that stops gracefully records its last commit.
+    ensemble.start_members(&[1, 3])?;
+    ensemble.wait_until_all_serve()?;
+    drop(client);
+    ensemble.member_mut(3).terminate()?;
+    ensemble.kill_members(&[1])?;
+    fs::remove_dir_all(MemberFiles::of(&ensemble, 1)?.log_dir)?;
+    ensemble.start_members(&[1, 2])?;
+    wait_for_no_vote(&mut ensemble)?;
+    assert_eq!(offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.code, 0);
+    ensemble.wait_until_all_serve()?;
+    let logs = MemberFiles::of(&ensemble, 3)?.logs;
+    ensemble.start_members(&[3])?;
+    ensemble.wait("no refusal was reported", |it| srvr(it, 3).contains("refuses the leader").then_some(()))?;
+    assert_eq!(MemberFiles::of(&ensemble, 3)?.logs, logs);
+    Ok(())
+}
+
+/// The standalone server has epoch files, as it does after a restore.
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_server_can_become_a_member_after_an_accepted_loss() -> TestResult {
+    let mut ensemble = three()?.prepare()?;
+    let (data_dir, dir) = (ensemble.member(1).data_dir(), ensemble.member(1).version_dir());
+    let setting = data_dir.display().to_string();
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("dataDir", setting.as_str())])?;
+    Client::connect(server.connect_string()).await?.create("/lost", "", CreateMode::Persistent).await?;
+    server.kill()?;
+    ["acceptedEpoch", "currentEpoch"].iter().try_for_each(|name| fs::write(dir.join(name), "0"))?;
+    fs::remove_file(dir.join("log.1"))?;
+    assert!(server.start_again().is_err());
+    assert_eq!(offline::run(&["accept-loss", "--empty"], &[&server.config_path()])?.code, 0);
+    server.start_again()?;
+    server.kill()?;
+    let copied = Command::new("cp").arg("-a").arg(&dir).arg(ensemble.member(2).data_dir()).status()?;
+    assert!(copied.success());
+    ensemble.start_members(&[1, 2])?;
+    ensemble.wait_until_all_serve()?;
     Ok(())
 }
 

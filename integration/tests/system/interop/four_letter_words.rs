@@ -37,7 +37,7 @@ const OMITTED_METRICS: &[(&str, &[&str])] = &[
     (
         "ensemble metrics that Menagerie does not collect",
         &[
-            "local_sessions", "connection_revalidate_count",
+            "connection_revalidate_count",
             "revalidate_count", "quit_leading_due_to_disloyal_voter",
             "inflight_snap_count", "inflight_diff_count", "learner_request_processor_queue_size",
             "om_commit_process_time_ms", "om_proposal_process_time_ms",

@@ -34,57 +34,83 @@ const SETTINGS: [(&str, &str); 7] = [
     ("forceSync", "no"),
 ];
 
+/// Additional settings for local sessions. The scripts create ephemeral znodes, so they need upgrading.
+const LOCAL_SESSIONS: [(&str, &str); 2] = [("localSessionsEnabled", "true"), ("localSessionsUpgradingEnabled", "true")];
+
 /// Cached baseline transcripts from ensembles that have only ZooKeeper members. The first entry is recorded through a
-/// follower, the second through an observer. The first test that needs an entry records it while the others wait.
-static RECORDED: [Mutex<Option<Arc<Vec<Transcript>>>>; 2] = [Mutex::new(None), Mutex::new(None)];
+/// follower, the second through an observer, and the other two likewise with local sessions. The first test that needs
+/// an entry records it while the others wait.
+static RECORDED: [Mutex<Option<Arc<Vec<Transcript>>>>; 4] = [const { Mutex::new(None) }; 4];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_of_a_menagerie_leader_in_a_zookeeper_majority() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[0])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[0], false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_follower_of_a_zookeeper_leader_in_a_zookeeper_majority() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[1])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[1], false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_of_a_menagerie_leader_in_a_menagerie_majority() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[2])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[2], false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_follower_of_a_zookeeper_leader_in_a_menagerie_majority() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[3])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[3], false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_observer_of_a_zookeeper_ensemble() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[4])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[4], false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_observer_of_a_menagerie_ensemble() -> TestResult {
-    compare_with_zookeeper_only(&MIXED_LAYOUTS[5])
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[5], false)
 }
 
-fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_follower_of_a_menagerie_leader_with_local_sessions() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[2], true)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_follower_of_a_zookeeper_leader_with_local_sessions() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[3], true)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_observer_of_a_zookeeper_ensemble_with_local_sessions() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[4], true)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_observer_of_a_menagerie_ensemble_with_local_sessions() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[5], true)
+}
+
+fn compare_with_zookeeper_only(layout: &MixedLayout, local_sessions: bool) -> TestResult {
     let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
     let scripts = scripts()?;
+    let settings: Vec<_> = SETTINGS.into_iter().chain(LOCAL_SESSIONS.into_iter().filter(|_| local_sessions)).collect();
+    let first_entry = if local_sessions { 2 } else { 0 };
     let (zookeeper_only, cache) = if layout.observers.is_empty() {
-        (MixedLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[0])
+        (MixedLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[first_entry])
     } else {
-        (MixedLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[1])
+        (MixedLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[first_entry + 1])
     };
     let recorded = block_in_place(|| -> TestResult<_> {
         let mut recorded = cache.lock().unwrap_or_else(PoisonError::into_inner);
         if recorded.is_none() {
-            *recorded = Some(Arc::new(record_zookeeper_baseline(&pair, &zookeeper_only, &scripts)?));
+            *recorded = Some(Arc::new(record_zookeeper_baseline(&pair, &zookeeper_only, &settings, &scripts)?));
         }
         Ok(recorded.clone().unwrap_or_default())
     })?;
     block_in_place(|| {
-        let mut ensemble = layout.start(layout.builder(&pair)?.set_all(&SETTINGS))?;
+        let mut ensemble = layout.start(layout.builder(&pair)?.set_all(&settings))?;
         let entry_member = layout.client_member(&ensemble)?;
         let played = play_all(&mut ensemble, entry_member, &scripts)?;
         let mut failures = Vec::new();
@@ -125,9 +151,10 @@ fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
 fn record_zookeeper_baseline(
     pair: &SoftwarePair,
     zookeeper_only: &MixedLayout,
+    settings: &[(&str, &str)],
     scripts: &[(PathBuf, DifferentialScript)],
 ) -> TestResult<Vec<Transcript>> {
-    let mut ensemble = zookeeper_only.start(zookeeper_only.builder(pair)?.set_all(&SETTINGS))?;
+    let mut ensemble = zookeeper_only.start(zookeeper_only.builder(pair)?.set_all(settings))?;
     let leader = ensemble.wait_for_leader()?;
     let entry_member = ensemble.ids().into_iter().rfind(|id| *id != leader).ok_or("the ensemble has no learner")?;
     play_all(&mut ensemble, entry_member, scripts)
@@ -205,6 +232,8 @@ async fn delete_leftovers(hosts: &str) -> TestResult {
     for path in paths.iter().rev().filter(is_leftover) {
         client.delete(path, Version::Any).await?;
     }
+    // Closing a local session is not a transaction, so end with a failed write, which is one.
+    assert!(client.delete("/missing", Version::Any).await.is_err());
     client.close().await?;
     Ok(())
 }

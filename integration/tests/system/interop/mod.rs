@@ -2,16 +2,19 @@
 
 mod client_ensemble;
 mod client_features;
+mod client_latency;
 mod compressed_snapshots;
 mod curator_partner;
 mod curator_recipes;
 mod differential;
 mod differential_mutations;
 mod differential_random;
+mod exact_quotas;
 mod four_letter_words;
 mod frameworks;
 mod handover;
 mod kazoo_recipes;
+mod local_sessions;
 mod migrate_apply;
 mod migration;
 mod mixed_ensemble;

@@ -46,14 +46,13 @@ fn exercise_quota(steps: &mut ProbeScript) -> TestResult {
         vec![
             MultiOp::SetData(set_data_request("/p/a", "1")),
             MultiOp::Create(OpCode::Create, create_request("/p/x", "x")),
-            MultiOp::Create(OpCode::Create, create_request("/p/y", "y")),
         ],
     )?;
     steps.get(stats)?;
     multi(
         steps,
         vec![
-            MultiOp::Delete(PathVersionRequest { path: "/p/y".into(), version: -1 }),
+            MultiOp::Check(PathVersionRequest { path: "/p/x".into(), version: -1 }),
             MultiOp::Create(OpCode::Create2, create_request("/p/z", "")),
         ],
     )?;

@@ -196,7 +196,9 @@ fn authentication_schemes_match_zookeeper() -> TestResult {
 
 #[test]
 fn enforced_auth_rejects_unauthenticated_clients() -> TestResult {
-    let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
+    // Recording the session's identity would use zxids that ZooKeeper does not use.
+    let settings =
+        [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest"), ("session.bindIdentity", "false")];
     let lines = compare(&settings, |steps| {
         let get = PathRequest { path: "/".into(), watch: false };
         for (label, op) in [("get", OpCode::GetData), ("create", OpCode::Create), ("whoAmI", OpCode::WhoAmI)] {

@@ -186,6 +186,26 @@ async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_repairs_members_with_damaged_epoch_files() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let mut ensemble = builder.start()?;
+    create_with_retry(&ensemble.connect_to(&[1]).await?, "/before").await?;
+    let file = backup(ports[0], &home)?.file;
+    ensemble.kill_members(&[1, 2, 3])?;
+    for member in ensemble.members() {
+        std::fs::write(member.version_dir().join("acceptedEpoch"), "damaged")?;
+    }
+    ensemble.start_all()?;
+    for port in ports {
+        port.wait("/readyz", |reply| reply.text().contains("may have lost data"))?;
+    }
+    let output = restore_running(&file, &ports, &[])?;
+    assert_eq!(output.code, 0, "{output:?}\n{}", ensemble.log_tails());
+    assert_eq!(znodes(&ensemble.connect_string()).await?, ["before", "zookeeper"]);
+    Ok(())
+}
+
 /// Regression test: Ctrl-C left the temporary file behind.
 #[test]
 fn interrupted_backup_leaves_no_file() -> TestResult {

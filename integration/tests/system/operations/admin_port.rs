@@ -2,11 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::time::Duration;
 
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::http::{self, AdminPort};
-use menagerie_integration::harness::offline;
+use menagerie_integration::harness::{offline, wait};
 use menagerie_integration::{TestResult, port};
 
 #[test]
@@ -21,7 +22,9 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
         "{}",
         ready.text()
     );
-    assert_eq!(http.get("/commands/ruok")?.status, 503);
+    // Regression test: `ruok` answered 503, so a StatefulSet that probes it never got its second pod.
+    let ruok = http.get("/commands/ruok")?;
+    assert!(ruok.status == 200 && ruok.json()["error"].is_string(), "{}", ruok.text());
     assert_eq!(
         http.get("/commands/srvr")?.json()["error"],
         "This ZooKeeper instance is not currently serving requests"
@@ -89,19 +92,47 @@ fn metrics_provider_port_serves_no_commands() -> TestResult {
     Ok(())
 }
 
+/// Regression test: idle connections silenced `/livez`.
 #[test]
-fn one_address_is_limited_to_a_quarter_of_the_connections() -> TestResult {
+fn idle_connections_give_way_to_a_probe() -> TestResult {
     let (_server, http) = http::server(&[("admin.maxConnections", "8"), ("admin.idleTimeout", "600000")])?;
-    let held = [http.connect()?, http.connect()?];
-    assert!(http.get("/metrics").is_err());
-    drop(held);
-    http.wait("/metrics", |reply| reply.status == 200)?;
+    let mut held = (0..20).map(|_| http.connect()).collect::<Result<Vec<_>, _>>()?;
+    assert_eq!(http.get("/livez")?.status, 200);
+    assert_eq!(held[0].read(&mut [0])?, 0, "the oldest connection is closed");
     Ok(())
 }
 
 #[test]
+fn restore_by_the_super_user_is_not_evicted() -> TestResult {
+    let (_server, http) = http::server(&[("admin.maxConnections", "8"), ("admin.idleTimeout", "600000")])?;
+    let mut upload = http.connect()?;
+    let head = format!(
+        "POST /commands/restore HTTP/1.1\r\nAuthorization: digest {}\r\nExpect: 100-continue\r\n\
+         Content-Length: 9\r\n\r\n",
+        http::SUPER_USER
+    );
+    upload.write_all(head.as_bytes())?;
+    // The server asks for the body only after it has authenticated the request.
+    upload.read_exact(&mut [0; "HTTP/1.1 100 Continue\r\n\r\n".len()])?;
+    let _held = (0..20).map(|_| http.connect()).collect::<Result<Vec<_>, _>>()?;
+    assert_eq!(http.get("/livez")?.status, 200);
+    upload.write_all(b"123456789")?;
+    upload.read_exact(&mut [0; "HTTP/1.1".len()])?;
+    Ok(())
+}
+
+/// Returns the number of sockets that a process has open.
+fn open_sockets(pid: u32) -> usize {
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let targets = descriptors.filter_map(|entry| std::fs::read_link(entry.path()).ok());
+    targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
+}
+
+#[test]
 fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
-    let (_server, http) = http::server(&[("admin.maxConnections", "1"), ("admin.idleTimeout", "300")])?;
+    let (server, http) = http::server(&[("admin.idleTimeout", "300")])?;
+    let pid = server.pid().ok_or("not running")?;
+    let idle_sockets = open_sockets(pid);
     let upload = format!(
         "POST /commands/restore HTTP/1.1\r\nAuthorization: digest {}\r\nContent-Length: 9\r\n\r\n",
         http::SUPER_USER
@@ -109,7 +140,7 @@ fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
     for sent in
         ["", "GET /livez HT", "GET /livez HTTP/1.1\r\n\r\n", &upload, &"GET /metrics HTTP/1.1\r\n\r\n".repeat(1000)]
     {
-        // Retry until a request is answered, which proves that this connection holds the only slot.
+        // Retry until a request is answered, which proves that the server has accepted this connection.
         let mut stream = loop {
             let mut stream = http.connect()?;
             if stream.write_all(b"GET /livez HTTP/1.1\r\n\r\n").and_then(|()| stream.read_exact(&mut [0])).is_ok() {
@@ -118,7 +149,7 @@ fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
         };
         // On a slow machine the idle timeout may have closed the connection already.
         let _ = stream.write_all(sent.as_bytes());
-        http.wait("/metrics", |reply| reply.status == 200)?;
+        assert!(wait::until(Duration::from_mins(3), || open_sockets(pid) <= idle_sockets), "{sent:.40}");
     }
     Ok(())
 }

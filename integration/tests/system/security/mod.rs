@@ -1,8 +1,15 @@
 //! TLS, SASL, Kerberos and the audit log.
 
 mod audit;
+mod certificate_expiry;
+mod connection_floods;
+mod console_access;
+mod file_modes;
+mod joining;
 mod kerberos;
+mod login_attempts;
 mod sasl;
+mod session_ownership;
 mod tls_certificates;
 mod tls_clients;
 mod tls_java;

@@ -27,7 +27,11 @@ const ANN: (&str, &str) = ("ann", "ann-secret");
 /// Runs `script` on both servers with SASL enabled and the given extra settings, and compares the replies.
 fn compare_with(settings: &[(&str, &str)], script: impl Fn(&mut ProbeScript) -> TestResult) -> TestResult<Vec<String>> {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
-    compare(&[&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER], settings].concat(), script)
+    // Recording the session's identity would use zxids that ZooKeeper does not use.
+    compare(
+        &[&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("session.bindIdentity", "false")], settings].concat(),
+        script,
+    )
 }
 
 fn create_with_acl(steps: &mut ProbeScript, path: &str, scheme: &str, id: &str) -> TestResult {
@@ -262,7 +266,7 @@ async fn rolling_reconfigure(
 async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
     let page = workspace::read("book/src/operating/authentication.md")?;
     let blocks: Vec<&str> = page.split("```ini\n").skip(1).filter_map(|block| block.split("```").next()).collect();
-    let [clients, required, members, ..] = blocks.as_slice() else {
+    let [clients, required, _session_secret, members, ..] = blocks.as_slice() else {
         return Err("the chapter has fewer `ini` blocks than this test expects".into());
     };
     let files: String = page.split("```text\n").skip(1).filter_map(|block| block.split("```").next()).collect();

@@ -135,12 +135,13 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
     Ok(())
 }
 
-/// A joining observer is not yet in any member's configuration, so its certificate is checked against its address.
+/// A joining observer is not yet in any member list, so it must be in `quorum.allowedObservers`.
 #[tokio::test(flavor = "multi_thread")]
-async fn joining_observer_is_verified_by_its_address() -> TestResult {
+async fn allowed_observer_joins_without_being_a_member() -> TestResult {
     let authority = CertificateAuthority::new()?;
     let menagerie = ServerSoftware::menagerie()?;
     let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
+    let builder = builder.set("quorum.allowedObservers", "4:localhost");
     let mut ensemble = block_in_place(|| builder.start())?;
     let joiner = ensemble.add(menagerie, MemberRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
@@ -158,7 +159,7 @@ fn round_settings(page: &str, number: usize, authority: &CertificateAuthority) -
     let settings = lines.map(|(key, value)| {
         let value = match value {
             "/etc/zookeeper/tls/member.pem" => own.clone(),
-            "/etc/zookeeper/tls/ca.pem" => trust.clone(),
+            "/etc/zookeeper/tls/member-ca.pem" => trust.clone(),
             other => other.to_owned(),
         };
         (key.to_owned(), value)

@@ -1,6 +1,7 @@
 //! The `export` command, which writes a subtree as JSON Lines.
 
 use std::io::{BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
 
 use serde_json::json;
 
@@ -115,7 +116,8 @@ async fn write_all(
 #[expect(clippy::disallowed_methods, reason = "writes a user's file, not server storage")]
 fn create(name: &str, replace: bool) -> Result<std::fs::File, ShellError> {
     let mut options = std::fs::OpenOptions::new();
-    options.write(true).truncate(true).create(true).create_new(!replace);
+    // Like a backup, an export holds ACL-protected data and the password hashes in ACLs.
+    options.write(true).truncate(true).create(true).create_new(!replace).mode(0o600);
     options.open(name).map_err(|error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => {
             ShellError::usage(format_args!("{name} already exists; use -f to overwrite it"))
@@ -128,5 +130,19 @@ fn with_file_name(name: &str, failure: ExecuteError) -> ExecuteError {
     match failure {
         ExecuteError::Output(error) => ShellError::usage(format_args!("cannot write {name}: {error}")).into(),
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn export_file_is_readable_by_its_owner_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = create(directory.path().join("app.jsonl").to_str().unwrap(), false).unwrap();
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

@@ -26,6 +26,20 @@ impl AdminCaller {
     }
 }
 
+/// Checks the password in the `Authorization` header, if there is one. Logs a wrong one, and delays the request if its
+/// address has had failed logins.
+pub(super) async fn throttle_login(context: &ServerContext, request: &HttpRequest) {
+    let Some(credentials) = request.header("authorization").and_then(|header| header.strip_prefix("digest ")) else {
+        return;
+    };
+    let ids = auth::authenticate(&context.auth, "digest", Some(credentials.as_bytes()), "").unwrap_or_default();
+    let has_failed = ids.iter().all(|id| id.scheme != "super");
+    if has_failed {
+        tracing::warn!(remote = %request.peer.address, "admin command login failed: not the super user's password");
+    }
+    context.registry.failed_logins.record_and_wait(request.peer.address.ip(), has_failed).await;
+}
+
 /// Requires the caller to be the super user.
 ///
 /// A client certificate counts only together with the `Authorization` header, which a cross-site page cannot make a
@@ -48,6 +62,8 @@ pub(super) fn require_super_user(
     };
     let caller = AdminCaller { ids, ip, command };
     if caller.ids.iter().any(|id| id.scheme == "super") {
+        // A backup or restore takes long, and other connections must not evict it.
+        request.peer.slot.keep();
         return Ok(caller);
     }
     context.metrics.auth_failed.add(1);
@@ -63,8 +79,8 @@ pub(super) fn require_super_user(
     })
 }
 
-/// Requires the super user, unless the four-letter word `word` is whitelisted and the request's `Host` header
-/// names this server.
+/// Requires the super user, unless the caller could send the four-letter word `word` to a client port and the
+/// request's `Host` header names this server.
 ///
 /// The host check keeps cross-site pages from reading the response through DNS rebinding.
 pub(super) fn require_whitelisted_or_super_user(
@@ -74,6 +90,9 @@ pub(super) fn require_whitelisted_or_super_user(
     word: &str,
 ) -> Result<(), AdminError> {
     let is_allowed = context.config.four_letter_words.allows(word);
+    if is_allowed && request.peer.ids.is_empty() && !context.client_port_is_as_open_as_http() {
+        return require_super_user(context, request, command).map(drop);
+    }
     if is_allowed && request.has_known_host(context) {
         return Ok(());
     }

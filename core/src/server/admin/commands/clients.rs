@@ -64,12 +64,17 @@ pub(super) fn reset(context: &ServerContext) -> Value {
 
 /// Lists session expiry times and ephemeral znodes. Only the leader tracks expiry times.
 pub(super) fn dump(context: &ServerContext) -> AdminResult {
-    let expiries =
-        block_on(replica_query::query(context, LoopEvent::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
+    let global = block_on(replica_query::query(context, LoopEvent::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
+    let local =
+        block_on(replica_query::query(context, LoopEvent::GetLocalSessionExpiries)).ok_or_else(AdminError::busy)?;
+    let mut expiries: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
+    for (due_ms, sessions) in global.into_iter().chain(local) {
+        expiries.entry(due_ms).or_default().extend(sessions);
+    }
     let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let paths = |session| context.shared.tree().ephemerals(session).collect::<Value>();
     Ok(json!({
-        "expiry_time_to_session_ids": BTreeMap::from_iter(expiries),
+        "expiry_time_to_session_ids": expiries,
         "session_id_to_ephemeral_paths": owners.into_iter().map(|session| (session.to_string(), paths(session))).collect::<Value>(),
     }))
 }

@@ -78,6 +78,7 @@ impl AdminCommandRunner {
 
     async fn run(&self, command: &'static AdminCommand, request: HttpRequest) -> Result<HttpResponse, AdminError> {
         let context = &self.context;
+        access::throttle_login(context, &request).await;
         match command.precondition {
             CommandPrecondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
             CommandPrecondition::WhitelistedWord(word) => {

@@ -7,8 +7,6 @@
 //! An ensemble must switch as a whole, so `menagerie restore --server` uses the `step` parameter. It stages the backup
 //! on every member, which is slow but changes nothing, and then commits it on every member, which is one rename.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -142,7 +140,7 @@ fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<
 }
 
 fn save_upload(request: &mut HttpRequest, path: &Path) -> Result<(), AdminError> {
-    let mut file = File::create(path).map_err(failed_at(path))?;
+    let mut file = disk().create(path).map_err(failed_at(path))?;
     let interrupted = |error| AdminError::new(StatusCode::BAD_REQUEST, format!("the upload was interrupted: {error}"));
     while let Some(chunk) = block_on(request.chunk()).map_err(interrupted)? {
         file.write_all(&chunk).map_err(failed_at(path))?;
@@ -162,8 +160,8 @@ fn backup_error(error: &BackupError) -> AdminError {
 
 /// Returns the highest epoch that this server has accepted or used. Blocks on file I/O.
 fn highest_epoch(context: &ServerContext) -> Result<u32, AdminError> {
-    let accepted = EpochFile::accepted(&context.snapshot_dir).read(disk().as_ref()).map_err(AdminError::failed)?;
-    Ok(accepted.unwrap_or(0).max(context.shared.tree().last_zxid().epoch()))
+    let accepted = EpochFile::accepted(&context.snapshot_dir).read_or_zero(disk().as_ref());
+    Ok(accepted.map_err(AdminError::failed)?.max(context.shared.tree().last_zxid().epoch()))
 }
 
 /// Stops the replica thread from acknowledging writes. The thread exits only after this HTTP connection closes, so the

@@ -16,10 +16,6 @@ use crate::server::{ServerContext, VERSION};
 use crate::storage;
 use crate::wire::txn::DIGEST_VERSION;
 
-pub(super) fn ruok(context: &ServerContext) -> AdminResult {
-    context.mode().map(|_| json!({})).ok_or_else(|| AdminError::not_serving(StatusCode::SERVICE_UNAVAILABLE))
-}
-
 pub(super) fn is_read_only(context: &ServerContext) -> Value {
     json!({ "read_only": context.is_read_only() })
 }

@@ -18,8 +18,8 @@ pub(super) enum CommandPrecondition {
     /// The server must be serving clients.
     Serving,
     /// The server must be serving, and the caller must be the super user, because the command exposes session ids or
-    /// paths. Any caller is accepted if this equivalent four-letter word is whitelisted and the `Host` header
-    /// names this server.
+    /// paths, or changes state. Any caller is accepted if it could send this equivalent four-letter word to a client
+    /// port, and the `Host` header names this server.
     WhitelistedWord(&'static str),
     SuperUser,
 }
@@ -47,7 +47,7 @@ const fn command(
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[AdminCommand] = &[
     command("configuration", &["conf", "config"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::configuration(c)))),
-    command("connection_stat_reset", &["crst"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::reset(c)))),
+    command("connection_stat_reset", &["crst"], CommandPrecondition::WhitelistedWord("crst"), AdminHandler::List(|c| Ok(clients::reset(c)))),
     command("connections", &["cons"], CommandPrecondition::WhitelistedWord("cons"), AdminHandler::List(|c| Ok(clients::connections(c, true)))),
     command("dirs", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::dirs(c)))),
     command("dump", &[], CommandPrecondition::WhitelistedWord("dump"), AdminHandler::List(clients::dump)),
@@ -63,11 +63,11 @@ pub(super) const COMMANDS: &[AdminCommand] = &[
     command("observer_connection_stat_reset", &["orst"], CommandPrecondition::Serving, AdminHandler::Fields(|_| Ok(serde_json::json!({})))),
     command("observers", &["obsr"], CommandPrecondition::Serving, AdminHandler::Fields(ensemble::observers)),
     command("restore", &["rest"], CommandPrecondition::Nothing, AdminHandler::Restore),
-    command("ruok", &[], CommandPrecondition::Nothing, AdminHandler::Fields(server::ruok)),
+    command("ruok", &[], CommandPrecondition::Serving, AdminHandler::Fields(|_| Ok(serde_json::json!({})))),
     command("server_stats", &["srvr"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::server_stats(c)))),
-    command("set_trace_mask", &["stmk"], CommandPrecondition::Nothing, AdminHandler::SetTraceMask),
+    command("set_trace_mask", &["stmk"], CommandPrecondition::WhitelistedWord("stmk"), AdminHandler::SetTraceMask),
     command("snapshot", &["snap"], CommandPrecondition::Nothing, AdminHandler::Snapshot),
-    command("stat_reset", &["srst"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::reset(c)))),
+    command("stat_reset", &["srst"], CommandPrecondition::WhitelistedWord("srst"), AdminHandler::Fields(|c| Ok(server::reset(c)))),
     command("stats", &["stat"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::stats(c)))),
     command("system_properties", &["sysp"], CommandPrecondition::SuperUser, AdminHandler::Fields(|c| Ok(server::system_properties(c)))),
     command("voting_view", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(ensemble::voting_view(c)))),

@@ -10,6 +10,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::output::AdminError;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
+use crate::server::config::directories::disk;
 
 #[derive(Default)]
 pub(super) struct BackupTransferLock(Arc<Mutex<BackupTransferState>>);
@@ -37,7 +38,7 @@ impl ScratchDir {
     /// Creates the empty scratch directory, removing any leftover one. Blocks on file I/O.
     pub(super) fn new(context: &ServerContext) -> Result<Self, AdminError> {
         let dir = context.snapshot_dir.join("transfer");
-        remove(&dir).and_then(|()| fs::create_dir(&dir)).map_err(failed_at(&dir))?;
+        remove(&dir).and_then(|()| disk().create_dir_all(&dir)).map_err(failed_at(&dir))?;
         Ok(ScratchDir(dir))
     }
 

@@ -20,7 +20,7 @@ use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, path};
 
 pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
     match &*request.page {
-        "login" => log_in(request),
+        "login" => log_in(request).await,
         "logout" => {
             if let Some(login) = &request.login {
                 request.check_token()?;
@@ -37,11 +37,13 @@ pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse
     }
 }
 
-fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
+async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
     let (context, remote_ip) = (&request.context, request.peer.address.ip());
     let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| request.params.text(name));
     let user = request.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
     let identities = authenticate(request, scheme, user, password);
+    // A colon in the field for the user name suggests that a password follows it.
+    let user = if scheme == "x509" { user } else { user.split(':').next().unwrap_or_default() };
     let result = if identities.is_some() {
         audit::AuditOutcome::Success
     } else {
@@ -51,6 +53,11 @@ fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
         AuditRecord::for_client(0, identities.as_deref().unwrap_or_default(), remote_ip, "login", result)
             .identity(scheme, user)
     });
+    if identities.is_none() {
+        tracing::warn!(remote = %request.peer.address, "console login failed");
+    }
+    context.registry.failed_logins.record_and_wait(remote_ip, identities.is_none()).await;
+    // Counted after the wait, because anyone can read the metric and would learn the outcome from it.
     context.metrics.auth_failed.add(u64::from(identities.is_none()));
     let login = request.console.logins.open(
         identities.ok_or(ConsoleError::BadCredentials)?,
@@ -68,6 +75,7 @@ fn authenticate(request: &ConsoleRequest, scheme: &str, user: &str, password: &s
     match scheme {
         "digest" if !user.is_empty() => {
             auth::authenticate(&request.context.auth, scheme, Some(format!("{user}:{password}").as_bytes()), "")
+                .filter(|ids| !auth::is_wrong_super_password(&request.context.auth, ids))
         }
         "sasl" => {
             let config =

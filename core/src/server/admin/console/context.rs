@@ -8,6 +8,7 @@ use super::logins::ConsoleLogin;
 use super::params::{MAX_PATH_BYTES, RequestParams};
 use crate::server::ServerContext;
 use crate::server::admin::request::{HttpPeer, HttpRequest};
+use crate::server::config::exposure;
 use crate::state::auth;
 use crate::state::tree::NodeRef;
 use crate::wire::{Acl, Id, Perms, path};
@@ -62,13 +63,19 @@ impl ConsoleRequest {
 
     /// Rejects users that the client ports would reject.
     ///
-    /// If there is no plaintext client port, client certificates may be the tree's only protection. A verified identity
-    /// is then required; `digest` does not qualify, because any password is accepted.
+    /// Client certificates or a loopback address may be the tree's only protection. A verified identity is then
+    /// required, and also if the console is on the network without `console.anonymous`. `digest` does not qualify,
+    /// because any password is accepted.
     pub(super) fn check_access(&self) -> Result<(), ConsoleError> {
         let is_verified = self.ids.iter().any(|id| id.scheme != "digest");
-        let is_admitted =
-            self.context.auth.has_required_auth(&self.ids) && (self.context.address.is_some() || is_verified);
-        if is_admitted { Ok(()) } else { Err(ConsoleError::LoginRequired) }
+        let config = &self.context.config;
+        let may_be_client = self.context.auth.has_required_auth(&self.ids)
+            && (is_verified || self.context.client_port_is_as_open_as_http());
+        if !may_be_client {
+            return Err(ConsoleError::LoginRequired);
+        }
+        let is_admitted = is_verified || config.admin.console.anonymous || exposure::is_http_on_loopback(config);
+        if is_admitted { Ok(()) } else { Err(ConsoleError::VerifiedLoginRequired) }
     }
 
     /// Checks that the user may attempt writes. The replica thread still checks each write against the ACLs.
@@ -91,7 +98,7 @@ impl ConsoleRequest {
     }
 
     /// Checks that the user may see the data of the four-letter word `word`: the word must be whitelisted, or the user
-    /// must be the super user. Session ids are restricted, because knowing one is enough to resume the session.
+    /// must be the super user. Session ids are restricted, because one may be enough to resume the session.
     pub(super) fn check_whitelisted(&self, word: &'static str) -> Result<(), ConsoleError> {
         let is_allowed = self.is_super() || self.context.config.four_letter_words.allows(word);
         if is_allowed { Ok(()) } else { Err(ConsoleError::NotWhitelisted(word)) }

@@ -16,6 +16,11 @@ pub(super) enum ConsoleError {
     ReadOnly,
     #[error("Log in first, as a user that this server accepts.")]
     LoginRequired,
+    #[error(
+        "This console is on the network. Log in as the super user, as a SASL user or with a certificate, or set \
+         console.anonymous=true in zoo.cfg."
+    )]
+    VerifiedLoginRequired,
     #[error("The user name or the password is wrong.")]
     BadCredentials,
     #[error("There is no {0}.")]
@@ -51,6 +56,7 @@ impl ConsoleError {
             Self::CsrfCheckFailed
             | Self::ReadOnly
             | Self::LoginRequired
+            | Self::VerifiedLoginRequired
             | Self::BadCredentials
             | Self::Unreadable(_)
             | Self::NotWhitelisted(_)

@@ -109,6 +109,14 @@ impl WebConsole {
         let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
         console_request.params =
             RequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
+        // A login is not spawned, so that disconnecting during its delay cancels it.
+        if console_request.page == "login" {
+            let done = actions::handle_form(&console_request).await;
+            return match done {
+                Ok(response) => Ok(response),
+                Err(error) => self.render(console_request, Some(error)).await,
+            };
+        }
         // Spawned so that the write is audited and its session closed even if the browser disconnects.
         let task = self.context.tasks.spawn(async move {
             let done = actions::handle_form(&console_request).await;

@@ -10,7 +10,7 @@ pub(super) const NO_LINE: usize = 0;
 pub(super) const ORIGIN: &str = "JVMFLAGS";
 
 /// Key prefixes that ZooKeeper reads only from `zoo.cfg`.
-const FILE_ONLY_KEYS: [&str; 23] = [
+const FILE_ONLY_KEYS: &[&str] = &[
     "autopurge.",
     "clientPort",
     "connectToLearnerMasterLimit",
@@ -24,6 +24,8 @@ const FILE_ONLY_KEYS: [&str; 23] = [
     "metricsProvider.",
     "minSessionTimeout",
     "multiAddress.",
+    "observerMasterPort",
+    "oraclePath",
     "peerType",
     "quorum.auth.",
     "quorumListenOnAllIPs",
@@ -47,7 +49,8 @@ pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
             continue;
         };
         let key = match name.strip_prefix("zookeeper.") {
-            Some(key) if !has_prefix(&UNPREFIXED_KEYS, key) && !has_prefix(&FILE_ONLY_KEYS, key) => key,
+            Some(key @ "jute.maxbuffer.extrasize") => key,
+            Some(key) if !has_prefix(&UNPREFIXED_KEYS, key) && !has_prefix(FILE_ONLY_KEYS, key) => key,
             None if has_prefix(&UNPREFIXED_KEYS, name) => name,
             _ => continue,
         };

@@ -1,6 +1,7 @@
 //! The keys of `zoo.cfg`, including the audit and throttling keys: their allowed values, and whether each is supported
 //! or ignored.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,13 +9,14 @@ use super::ConfigDraft;
 use super::admin_keys::ADMIN_KEYS;
 use super::quorum_auth_keys::QUORUM_AUTH_KEYS;
 use super::sasl_keys::SASL_KEYS;
+use super::session_keys::SESSION_KEYS;
 use super::tls_keys::{self, TLS_KEYS};
 use super::values::{
     ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, MAX_TICK_MS, RawConfigValue, optional_limit, put,
     words,
 };
 use crate::properties::PropertyEntry;
-use crate::server::config::{AuditFormat, FourLetterWhitelist, PurgeInterval};
+use crate::server::config::{AuditFormat, FourLetterWhitelist, ProxyAddresses, PurgeInterval, QuorumConfig};
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::Compression;
 use crate::wire::ensemble::MemberRole;
@@ -59,16 +61,16 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("dataLogDir", |d, v| put(&mut d.data_log_dir, v.text().map(|dir| Some(PathBuf::from(dir))))),
     ("clientPort", |d, v| put(&mut d.client_port, v.port().map(Some))),
     ("clientPortAddress", |d, v| put(&mut d.client_port_address, v.text().map(Some))),
-    ("clientPortListenBacklog", |d, v| put(&mut d.config.client_port_listen_backlog, v.int_or_default(1))),
+    ("clientPortListenBacklog", |d, v| put(&mut d.config.client_port_listen_backlog, optional_limit(v))),
     ("tickTime", |d, v| put(&mut d.config.tick_time_ms, v.int(1, MAX_TICK_MS))),
-    ("maxClientCnxns", |d, v| put(&mut d.config.max_client_cnxns, v.int(0, MAX_INT))),
-    ("minSessionTimeout", |d, v| put(&mut d.min_session_timeout_ms, v.int_or_default(1))),
+    ("maxClientCnxns", |d, v| put(&mut d.config.max_client_cnxns, v.int_raised_to(0))),
+    ("minSessionTimeout", |d, v| put(&mut d.min_session_timeout_ms, v.int_or_default(0).map(|ms| ms.map(|ms| ms.max(1))))),
     ("maxSessionTimeout", |d, v| put(&mut d.max_session_timeout_ms, v.int_or_default(1))),
-    ("initLimit", |d, v| put(&mut d.config.init_limit_ticks, v.int(1, MAX_INT).map(Some))),
-    ("syncLimit", |d, v| put(&mut d.config.sync_limit_ticks, v.int(1, MAX_INT).map(Some))),
+    ("initLimit", |d, v| put(&mut d.config.init_limit_ticks, optional_limit(v))),
+    ("syncLimit", |d, v| put(&mut d.config.sync_limit_ticks, optional_limit(v))),
     ("electionAlg", |_, v| v.keyword(&[("3", ())])),
     ("dynamicConfigFile", |d, v| put(&mut d.dynamic_config_file, v.text().map(|file| Some(PathBuf::from(file))))),
-    ("autopurge.snapRetainCount", |d, v| put(&mut d.config.autopurge_snap_retain_count, v.int(0, MAX_INT))),
+    ("autopurge.snapRetainCount", |d, v| put(&mut d.config.autopurge_snap_retain_count, v.int_raised_to(0))),
     ("autopurge.purgeInterval", |d, v| put(&mut d.config.autopurge_purge_interval, v.hours_ms().map(purge_interval))),
     ("dataSizeLimitInKb", |d, v| put(&mut d.config.data_size_limit_kb, v.int(0, i64::MAX).map(|kb| (kb > 0).then(|| kb.unsigned_abs())))),
     ("minFreeDiskInKb", |d, v| put(&mut d.config.min_free_disk_kb, v.int(0, i64::MAX).map(|kb| Some(kb.unsigned_abs())))),
@@ -78,29 +80,31 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("reconfigEnabled", |d, v| put(&mut d.config.reconfig_enabled, v.boolean())),
     ("multiAddress.enabled", |d, v| put(&mut d.config.quorum.multi_address, v.boolean())),
     ("quorumListenOnAllIPs", |d, v| put(&mut d.config.quorum.listen_on_all_ips, v.boolean())),
-    ("electionPortBindRetry", |d, v| put(&mut d.config.quorum.bind_attempts, v.int(0, MAX_INT))),
-    ("cnxTimeout", |d, v| put(&mut d.config.quorum.connect_timeout_ms, v.int(1, MAX_INT))),
+    ("electionPortBindRetry", |d, v| put(&mut d.config.quorum.bind_attempts, bind_attempts(v))),
+    ("cnxTimeout", |d, v| put(&mut d.config.quorum.connect_timeout_ms, v.timeout_ms())),
     ("connectToLearnerMasterLimit", |d, v| put(&mut d.config.quorum.leader_connect_limit_ticks, optional_limit(v))),
     ("fastleader.minNotificationInterval", |d, v| put(&mut d.config.quorum.min_notification_ms, v.int(1, MAX_INT))),
     ("fastleader.maxNotificationInterval", |d, v| put(&mut d.config.quorum.max_notification_ms, v.int(1, MAX_INT))),
-    ("commitLogCount", |d, v| put(&mut d.config.quorum.commit_log_count, v.int(1, MAX_INT))),
+    ("commitLogCount", |d, v| put(&mut d.config.quorum.commit_log_count, v.int_raised_to(0))),
     ("snapshotSizeFactor", |d, v| put(&mut d.config.quorum.snapshot_size_factor, v.decimal())),
     ("forceSnapshotSync", |d, v| put(&mut d.config.quorum.force_snapshot_sync, v.boolean())),
     ("leader.maxConcurrentSnapSyncs", |d, v| put(&mut d.config.quorum.max_concurrent_snap_syncs, v.int(1, MAX_INT))),
     ("leader.maxConcurrentDiffSyncs", |d, v| put(&mut d.config.quorum.max_concurrent_diff_syncs, v.int(1, MAX_INT))),
-    ("leaderServes", |d, v| put(&mut d.config.quorum.leader_serves, v.yes_no())),
+    ("leaderServes", |d, v| put(&mut d.config.quorum.leader_serves, v.yes_no(true))),
+    ("localSessionsEnabled", |d, v| put(&mut d.config.quorum.local_sessions_enabled, v.boolean())),
+    ("localSessionsUpgradingEnabled", |d, v| put(&mut d.config.quorum.local_sessions_upgrading_enabled, v.boolean())),
     ("peerType", |d, v| put(&mut d.peer_type, v.keyword(&ROLES).map(Some))),
     ("globalOutstandingLimit", |d, v| put(&mut d.config.global_outstanding_limit, v.int(1, MAX_INT))),
     ("preAllocSize", |d, v| put(&mut d.config.pre_alloc_kb, v.int(1, MAX_INT))),
-    ("snapCount", |d, v| put(&mut d.config.snap_count, v.int(1, MAX_INT))),
+    ("snapCount", |d, v| put(&mut d.config.snap_count, v.int_raised_to(0))),
     ("snapSizeLimitInKb", |d, v| put(&mut d.config.snap_size_limit_kb, v.long().map(size_limit))),
     ("txnLogSizeLimitInKb", |d, v| put(&mut d.config.txn_log_size_limit_kb, v.long().map(size_limit))),
     ("clientWatchLimitInKb", |d, v| put(&mut d.config.client_watch_limit_kb, v.long().map(size_limit))),
-    ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int(0, MAX_INT))),
-    ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int(0, MAX_INT))),
-    ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no())),
+    ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int_raised_to(0))),
+    ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int_raised_to(0))),
+    ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no(true))),
     ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWhitelist::parse(v.0)))),
-    ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no())),
+    ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no(false))),
     ("extendedTypesEnabled", |d, v| put(&mut d.config.extended_types_enabled, v.boolean())),
     ("enforceQuota", |d, v| put(&mut d.config.enforce_quota, v.boolean())),
     ("closeSessionTxn.enabled", |d, v| put(&mut d.config.close_session_txn_enabled, v.boolean())),
@@ -111,17 +115,27 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("datadir.autocreate", |d, v| put(&mut d.config.datadir_autocreate, v.boolean())),
     ("db.autocreate", |d, v| put(&mut d.config.db_autocreate, v.boolean())),
     ("nio.sessionlessCnxnTimeout", |d, v| put(&mut d.config.sessionless_cnxn_timeout_ms, v.int(1, MAX_INT))),
-    ("DigestAuthenticationProvider.superDigest", |d, v| put(&mut d.config.auth.super_digest, super_digest(v).map(|text| Some(text.into())))),
+    ("DigestAuthenticationProvider.superDigest", |d, v| put(&mut d.config.auth.super_digest, super_digest(v).map(|text| text.map(Into::into)))),
     ("DigestAuthenticationProvider.digestAlg", |d, v| put(&mut d.digest_algorithm, digest_algorithm(v))),
     ("DigestAuthenticationProvider.enabled", |d, v| put(&mut d.digest_enabled, v.boolean())),
     ("enforce.auth.enabled", |d, v| put(&mut d.enforce_auth, v.boolean())),
     ("enforce.auth.schemes", |d, v| put(&mut d.config.auth.enforced_schemes, Ok(words(v)))),
     ("emulate353TTLNodes", |_, v| only_false(v, NO_OLD_TTL)),
+    ("kerberos.canonicalizeHostNames", |_, v| only_false(v, NO_CANONICALIZATION)),
+    ("observerMasterPort", |_, v| refuse_if(v.long()? > 0, NO_OBSERVER_MASTER)),
+    ("oraclePath", |_, v| refuse_if(!v.0.is_empty(), NO_ORACLE)),
+    ("metricsProvider.httpsPort", |_, v| refuse_if(v.long()? > 0, NO_METRICS_HTTPS)),
+    ("enableEagerACLCheck", |d, v| put(&mut d.config.eager_acl_check, v.boolean())),
+    ("clientTcpKeepAlive", |d, v| put(&mut d.config.client_tcp_keep_alive, v.boolean())),
+    // Election connections always use TCP keepalive.
+    ("tcpKeepAlive", |_, v| v.boolean().map(drop)),
+    ("proxyAddresses", |d, v| put(&mut d.config.proxy_addresses, proxy_addresses(v))),
+    ("jute.maxbuffer.extrasize", |d, v| put(&mut d.config.jute_maxbuffer_extra, v.int_raised_to(0).map(|bytes| bytes as usize))),
 
     ("jute.maxbuffer", |d, v| put(&mut d.config.jute_maxbuffer, v.int(1024, MAX_INT).map(|bytes| bytes as usize))),
     ("readonlymode.enabled", |d, v| put(&mut d.config.read_only_mode_enabled, v.boolean())),
     ("znode.container.maxPerMinute", |d, v| put(&mut d.config.container_max_per_minute, v.int(1, MAX_INT))),
-    ("znode.container.maxNeverUsedIntervalMs", |d, v| put(&mut d.config.container_max_never_used_ms, v.int(0, MAX_INT))),
+    ("znode.container.maxNeverUsedIntervalMs", |d, v| put(&mut d.config.container_max_never_used_ms, v.int_raised_to(0))),
     ("znode.container.checkIntervalMs", |d, v| put(&mut d.config.container_check_interval_ms, v.int(1, MAX_INT))),
 ];
 
@@ -135,14 +149,24 @@ const ROLES: [(&str, MemberRole); 2] = [("participant", MemberRole::Participant)
 const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format would be treated as ephemeral \
     and deleted; delete them and disable this setting in ZooKeeper before this server gets the data";
 
+// Error texts for the other features whose absence would cost availability or confidentiality.
+const NO_CANONICALIZATION: &str = "false, because host names are not canonicalized, so members could not log in to \
+    each other; write the names in the server.N lines as they appear in the principals";
+const NO_OBSERVER_MASTER: &str = "this key to be absent, because Menagerie's followers do not serve observers; \
+    remove it on all members, so that observers connect to the leader";
+const NO_ORACLE: &str = "this key to be absent, because a quorum is always a majority here, so two members tolerate \
+    no failure; add a third member and remove the line on all members";
+const NO_METRICS_HTTPS: &str = "this key to be absent, because the metrics port has no TLS; remove it, and read \
+    /metrics from the HTTP port with admin.forceHttps=true";
+
 /// The value type of an ignored key. Values are validated anyway, so that a typo is caught before the key is supported.
 enum IgnoredKeyKind {
     /// A flag for a feature that Menagerie lacks.
     Boolean,
     /// A flag for behaviour that is always on in Menagerie, so only `false` causes a warning.
     AlwaysOn,
-    /// A number with this minimum. Zero or less disables the feature.
-    AtLeast(i64),
+    /// A number. Zero or less disables the feature.
+    Number,
     Text,
 }
 
@@ -152,7 +176,7 @@ const SWITCHES: [(&str, &str, &[&str]); 2] =
     [("admin.enableServer", "admin.", &["admin.serverAddress", "admin.serverPort"]), ("audit.enable", "audit.", &[])];
 
 const NOT_IMPLEMENTED: &str = "accepted, but this version does not act on it yet";
-const ENSEMBLE_NOT_IMPLEMENTED: &str = "accepted, but this ensemble feature is not implemented yet";
+const ENSEMBLE_TUNING: &str = "accepted, but has no effect: it only tunes how ZooKeeper's members communicate";
 const JAVA_ONLY: &str = "it tunes the Java implementation and has no effect here";
 const NO_POLLING: &str =
     "accepted, but has no effect: throttled requests are woken when they may proceed, and do not poll";
@@ -160,8 +184,7 @@ const ALWAYS_DROPS_STALE: &str =
     "accepted, but has no effect: throttled requests are always dropped when their connection closes";
 const NO_CLASS: &str =
     "accepted, but Java classes cannot be loaded: use audit.file and audit.format to configure the audit log";
-const NO_CANONICALIZATION: &str =
-    "accepted, but host names are not canonicalized: write them in the server.N lines as they appear in the principals";
+const NO_HTTP_IP_LOGIN: &str = "accepted, but has no effect: the HTTP port grants nothing by a caller's address";
 const NOT_A_ZOOKEEPER_KEY: &str = "no version of Apache ZooKeeper reads it, so all clients are served; set \
     sessionRequireClientSASLAuth=true to require authentication";
 const GROUP_COMMIT: &str =
@@ -170,30 +193,26 @@ const GROUP_COMMIT: &str =
 /// Keys that are accepted but ignored, with their warning. A trailing `*` matches any suffix.
 #[rustfmt::skip]
 const IGNORED_KEYS: &[(&[&str], IgnoredKeyKind, &str)] = &[
-    (&["observerMasterPort", "quorum.cnxn.threads.size", "multiAddress.reachabilityCheckTimeoutMs",
-        "leader.ackLoggingFrequency", "leaderConnectDelayDuringRetryMs", "observer.reconnectDelayMs",
-        "observer.election.DelayMs", "observerMaster.sizeLimit"], IgnoredKeyKind::AtLeast(0), ENSEMBLE_NOT_IMPLEMENTED),
-    (&["quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::AtLeast(-1), ENSEMBLE_NOT_IMPLEMENTED),
-    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_NOT_IMPLEMENTED),
-    (&["multiAddress.reachabilityCheckEnabled", "tcpKeepAlive"], IgnoredKeyKind::Boolean, ENSEMBLE_NOT_IMPLEMENTED),
-    (&["kerberos.canonicalizeHostNames"], IgnoredKeyKind::Boolean, NO_CANONICALIZATION),
-    (&["oraclePath"], IgnoredKeyKind::Text, ENSEMBLE_NOT_IMPLEMENTED),
-    (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredKeyKind::AtLeast(0), GROUP_COMMIT),
-    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], IgnoredKeyKind::AtLeast(0), NOT_IMPLEMENTED),
-    (&["request_throttle_stall_time"], IgnoredKeyKind::AtLeast(0), NO_POLLING),
+    (&["quorum.cnxn.threads.size", "multiAddress.reachabilityCheckTimeoutMs", "leader.ackLoggingFrequency",
+        "leaderConnectDelayDuringRetryMs", "observer.reconnectDelayMs", "observer.election.DelayMs", "observerMaster.sizeLimit",
+        "quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::Number, ENSEMBLE_TUNING),
+    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_TUNING),
+    (&["multiAddress.reachabilityCheckEnabled"], IgnoredKeyKind::Boolean, ENSEMBLE_TUNING),
+    (&["IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NO_HTTP_IP_LOGIN),
+    (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredKeyKind::Number, GROUP_COMMIT),
+    (&["request_throttle_stall_time"], IgnoredKeyKind::Number, NO_POLLING),
     (&["request_stale_connection_check"], IgnoredKeyKind::AlwaysOn, ALWAYS_DROPS_STALE),
-    (&["localSessionsEnabled", "localSessionsUpgradingEnabled", "clientTcpKeepAlive", "enableEagerACLCheck",
-        "IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NOT_IMPLEMENTED),
-    (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_IMPLEMENTED),
+    (&["metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_IMPLEMENTED),
     (&["metricsProvider.*"], IgnoredKeyKind::Text, JAVA_ONLY),
     (&["audit.impl.class"], IgnoredKeyKind::Text, NO_CLASS),
     (&["requireClientAuthScheme"], IgnoredKeyKind::Text, NOT_A_ZOOKEEPER_KEY),
-    (&["jaasLoginRenew"], IgnoredKeyKind::AtLeast(0), JAVA_ONLY),
+    (&["jaasLoginRenew"], IgnoredKeyKind::Number, JAVA_ONLY),
     (&["jvm.pause.*", "maxResponseCacheSize", "maxGetChildrenResponseCacheSize", "watchManagerName", "watcherCleanThreadsNum",
         "watcherCleanThreshold", "watcherCleanIntervalInSeconds", "maxInProcessingDeadWatchers", "bitHashCacheSize",
         "serverCnxnFactory", "nio.*", "commitProcessor.*", "netty.*", "messageTracker.*", "leader.closeSocketAsync",
         "learner.closeSocketAsync", "learner.asyncSending", "follower.skipLearnerRequestToNextProcessor",
-        "forward_learner_requests_to_commit_processor_disabled", "fips-mode"], IgnoredKeyKind::Text, JAVA_ONLY),
+        "forward_learner_requests_to_commit_processor_disabled", "fips-mode", "request_throttler.shutdownTimeout",
+        "intBufferStartingSizeBytes", "pathStats.*"], IgnoredKeyKind::Text, JAVA_ONLY),
 ];
 
 impl IgnoredKeyKind {
@@ -202,7 +221,7 @@ impl IgnoredKeyKind {
         match self {
             Self::Boolean => value.boolean(),
             Self::AlwaysOn => value.boolean().map(|on| !on),
-            Self::AtLeast(min) => value.int(*min, i64::MAX).map(|number| number > 0),
+            Self::Number => value.long().map(|number| number > 0),
             Self::Text => Ok(!value.0.is_empty() && !value.0.eq_ignore_ascii_case("false")),
         }
     }
@@ -229,7 +248,9 @@ pub(super) fn disabled_prefixes(properties: &[PropertyEntry]) -> Vec<&'static st
 
 /// Returns all supported keys with their setters.
 fn supported_keys() -> impl Iterator<Item = &'static (&'static str, ConfigKeySetter)> {
-    [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS].into_iter().flatten()
+    [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, SESSION_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS]
+        .into_iter()
+        .flatten()
 }
 
 fn matches(name: &str, key: &str) -> bool {
@@ -262,7 +283,29 @@ fn unknown_key_warning(key: &str) -> String {
 
 /// Rejects `true` for an unsupported feature that would be harmful to ignore.
 fn only_false(value: RawConfigValue<'_>, allowed: &str) -> Result<(), InvalidConfigValue> {
-    if value.boolean()? { Err(InvalidConfigValue::new(allowed)) } else { Ok(()) }
+    refuse_if(value.boolean()?, allowed)
+}
+
+fn refuse_if(is_refused: bool, allowed: &str) -> Result<(), InvalidConfigValue> {
+    if is_refused { Err(InvalidConfigValue::new(allowed)) } else { Ok(()) }
+}
+
+/// Parses `electionPortBindRetry`, where a negative number selects the default.
+fn bind_attempts(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
+    if value.long()? < 0 { Ok(QuorumConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
+}
+
+fn proxy_addresses(value: RawConfigValue<'_>) -> Result<ProxyAddresses, InvalidConfigValue> {
+    let mut proxies = ProxyAddresses { local: false, listed: Vec::new() };
+    for word in words(value) {
+        match (word.as_str(), word.parse::<IpAddr>()) {
+            ("none", _) => {}
+            ("local", _) => proxies.local = true,
+            (_, Ok(address)) => proxies.listed.push(address.to_canonical()),
+            (_, Err(_)) => return Err(InvalidConfigValue::new("none, or local and IP addresses separated by commas")),
+        }
+    }
+    Ok(proxies)
 }
 
 fn purge_interval(ms: Option<u64>) -> PurgeInterval {
@@ -274,9 +317,10 @@ fn size_limit(kb: i64) -> Option<u64> {
     u64::try_from(kb).ok().filter(|&kb| kb > 0)
 }
 
-fn super_digest(value: RawConfigValue<'_>) -> Result<String, InvalidConfigValue> {
+fn super_digest(value: RawConfigValue<'_>) -> Result<Option<String>, InvalidConfigValue> {
     match value.0.split_once(':') {
-        Some((user, digest)) if !user.is_empty() && !digest.is_empty() => Ok(value.0.to_owned()),
+        Some((user, digest)) if !user.is_empty() && !digest.is_empty() => Ok(Some(value.0.to_owned())),
+        None if value.0.is_empty() => Ok(None),
         _ => Err(InvalidConfigValue::new("user:base64(sha1(user:password))")),
     }
 }
@@ -315,6 +359,7 @@ const THROTTLE_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("connection_throttle_decrease_ratio", |d, v| put(&mut d.config.throttle.new_sessions.decrease_ratio, fraction(v))),
     ("connection_throttle_weight_enabled", |d, v| put(&mut d.config.throttle.new_sessions.weight_enabled, v.boolean())),
     ("connection_throttle_global_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.global_session_weight, v.int(1, MAX_INT))),
+    ("connection_throttle_local_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.local_session_weight, v.int(1, MAX_INT))),
     ("connection_throttle_renew_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.renew_session_weight, v.int(1, MAX_INT))),
 ];
 

@@ -3,6 +3,8 @@
 //! [`crate::properties`] parses the syntax. Each key is then applied to a `ConfigDraft`, which is finally validated as
 //! a whole. Loading only reads files; it creates and starts nothing.
 
+#[cfg(test)]
+mod admin_guide_tests;
 mod admin_keys;
 mod ensemble;
 mod jvm_flags;
@@ -10,6 +12,7 @@ mod keys;
 mod members;
 mod quorum_auth_keys;
 mod sasl_keys;
+mod session_keys;
 mod tls_keys;
 mod validate;
 mod values;

@@ -1,9 +1,10 @@
 //! The `quorum.auth.*` keys for authentication between members, and their validation against the JAAS file.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::ConfigDraft;
-use super::values::{ConfigKeySetter, put};
+use super::values::{ConfigKeySetter, InvalidConfigValue, RawConfigValue, put, words};
 use crate::security::sasl::JaasError;
 use crate::server::config::{ConfigError, QuorumAuthConfig, QuorumAuthMechanism};
 
@@ -16,7 +17,20 @@ pub(super) const QUORUM_AUTH_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("quorum.auth.server.saslLoginContext", |d, v| put(&mut d.quorum_auth.server_section, v.text().map(Some))),
     ("quorum.auth.learner.saslLoginContext", |d, v| put(&mut d.quorum_auth.learner_section, v.text().map(Some))),
     ("quorum.auth.kerberos.servicePrincipal", |d, v| put(&mut d.quorum_auth.service_principal, v.text().map(Some))),
+    ("quorum.allowedObservers", |d, v| put(&mut d.config.quorum.allowed_observers, allowed_observers(v))),
 ];
+
+/// Parses a comma-separated list of `id:host`.
+fn allowed_observers(value: RawConfigValue<'_>) -> Result<BTreeMap<i64, String>, InvalidConfigValue> {
+    let parse = |entry: &String| {
+        let (id, host) = entry.split_once(':')?;
+        let host = host.trim_matches([' ', '[', ']']);
+        let is_host = !host.is_empty() && (!host.contains(':') || host.parse::<std::net::Ipv6Addr>().is_ok());
+        Some((id.trim().parse::<i64>().ok().filter(|_| is_host)?, host.to_owned()))
+    };
+    let observers: Option<BTreeMap<i64, String>> = words(value).iter().map(parse).collect();
+    observers.ok_or_else(|| InvalidConfigValue::new("a comma-separated list of id:host, such as 4:zk4,5:zk5"))
+}
 
 /// Values of the `quorum.auth.*` keys, before validation.
 #[derive(Default)]

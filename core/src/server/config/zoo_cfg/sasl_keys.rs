@@ -19,7 +19,7 @@ pub(super) const SASL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("authProvider.*", |d, v| provider(d, v)),
     ("superUser", |d, v| super_user(d, v)),
     ("superUser.*", |d, v| super_user(d, v)),
-    ("letAnySaslUserDoX", |d, v| put(&mut d.config.auth.any_sasl_user, v.text().map(Some))),
+    ("letAnySaslUserDoX", |d, v| put(&mut d.config.auth.any_sasl_user, Ok(v.optional_text()))),
     ("SASLAuthenticationProvider.superPassword", |d, v| put(&mut d.sasl.super_password, v.text().map(|text| Some(text.into())))),
     ("allowSaslFailedClients", |d, v| put(&mut d.sasl.allow_failed, v.boolean())),
     ("ensembleAuthName", |d, v| put(&mut d.sasl.ensemble_names, Ok(words(v)))),
@@ -53,8 +53,9 @@ pub(super) struct SaslConfigDraft {
     ensemble_names: Vec<String>,
 }
 
+#[allow(clippy::unnecessary_wraps, reason = "every setter returns a `Result`")]
 fn super_user(draft: &mut ConfigDraft, value: RawConfigValue<'_>) -> Result<(), InvalidConfigValue> {
-    draft.sasl.super_users.insert(value.text()?);
+    draft.sasl.super_users.extend(value.optional_text());
     Ok(())
 }
 

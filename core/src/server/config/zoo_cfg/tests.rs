@@ -159,7 +159,12 @@ fn every_ensemble_key_sets_its_own_field() {
     assert_each_sets_only_its_field(&[
         ("multiAddress.enabled=true", |c| c.quorum.multi_address = true),
         ("quorumListenOnAllIPs=true", |c| c.quorum.listen_on_all_ips = true),
+        ("localSessionsEnabled=true", |c| c.quorum.local_sessions_enabled = true),
+        ("localSessionsUpgradingEnabled=true", |c| c.quorum.local_sessions_upgrading_enabled = true),
         ("electionPortBindRetry=0", |c| c.quorum.bind_attempts = 0),
+        ("quorum.allowedObservers=4:zk4, 5:[::1]", |c| {
+            c.quorum.allowed_observers = [(4, "zk4".to_owned()), (5, "::1".to_owned())].into();
+        }),
         ("cnxTimeout=7", |c| c.quorum.connect_timeout_ms = 7),
         ("connectToLearnerMasterLimit=0", |_| ()),
         ("connectToLearnerMasterLimit=8", |c| c.quorum.leader_connect_limit_ticks = Some(8)),
@@ -184,8 +189,8 @@ fn bad_value_error_names_file_line_key_and_allowed_values() {
         ("clientPort=70000", "zoo.cfg:2: clientPort=70000 is not allowed: expected a number from 0 to 65535"),
         ("electionAlg=0", "expected 3"),
         ("standaloneEnabled=yes", "expected true or false"),
-        ("forceSync=true", "expected yes or no"),
-        ("minSessionTimeout=0", "or -1 for the default"),
+        ("forceSync=false", "expected yes or no"),
+        ("minSessionTimeout=-2", "or -1 for the default"),
         ("autopurge.purgeInterval=soon", "a number of hours, or one with a unit"),
         ("DigestAuthenticationProvider.superDigest=super", "user:base64(sha1(user:password))"),
         ("dataLogDir=", "zoo.cfg:2: dataLogDir= is not allowed: expected a value after the key"),
@@ -315,15 +320,14 @@ fn ignored_admin_key_warns_only_if_the_http_port_is_on() {
 fn warnings_name_the_key_and_its_effect() {
     let table = [
         (
-            "localSessionsEnabled=true",
-            "zoo.cfg:2: localSessionsEnabled: accepted, but this version does not act on it yet",
+            "metricsProvider.ssl.keyStore.type=PEM",
+            "zoo.cfg:2: metricsProvider.ssl.keyStore.type: accepted, but this version does not act on it yet",
         ),
-        ("observerMasterPort=2191", "this ensemble feature is not implemented yet"),
+        ("observer.reconnectDelayMs=5", "only tunes"),
         ("jvm.pause.monitor=true", "tunes the Java implementation"),
         ("ssl.sslProvider=OPENSSL", "selects a Java TLS library"),
         ("ssl.quorum.keystore.location=/k", "unknown key, ignored"),
         ("preAllocSize=67108864", "each log file is preallocated to 64 GiB"),
-        ("metricsProvider.httpsPort=7443", "does not act on it yet"),
         ("audit.enable=true\naudit.impl.class=org.example.Audit", "use audit.file and audit.format"),
         ("autopurge.snapRetainCount=1", "1 is below the minimum: 3 is used"),
         ("snapCount=1", "1 is below the minimum: 2 is used"),

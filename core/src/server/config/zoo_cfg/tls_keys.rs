@@ -1,7 +1,7 @@
 //! The `zoo.cfg` keys for TLS: the ports that use it, and the `ssl.*` certificate settings.
 
 use super::ConfigDraft;
-use super::values::{ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, RawConfigValue, put};
+use super::values::{ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, RawConfigValue, optional_limit, put};
 use crate::security::tls::{TlsConfig, java};
 use crate::server::config::CertificateIdField;
 
@@ -14,7 +14,7 @@ pub(super) const TLS_KEYS: &[(&str, ConfigKeySetter)] = &[
     // Changed certificate files are always reloaded.
     ("client.certReload", |_, v| v.boolean().map(drop)),
     ("netty.server.outstandingHandshake.limit", |d, v| put(&mut d.config.tls.max_concurrent_handshakes, handshake_limit(v))),
-    ("X509AuthenticationProvider.superUser", |d, v| put(&mut d.config.tls.super_user, v.text().map(Some))),
+    ("X509AuthenticationProvider.superUser", |d, v| put(&mut d.config.tls.super_user, Ok(v.optional_text()))),
     ("X509AuthenticationProvider.identity", |d, v| put(&mut d.config.tls.certificate_id, v.keyword(&CERTIFICATE_IDS))),
     ("sslQuorum", |d, v| put(&mut d.config.tls.quorum, v.boolean())),
     ("portUnification", |d, v| put(&mut d.config.tls.quorum_port_unification, v.boolean())),
@@ -53,9 +53,9 @@ fn config_of<'a, 'b>(draft: &'a mut ConfigDraft, key: &'b str) -> Option<(&'a mu
 
 /// Parses the limit on concurrent TLS handshakes.
 ///
-/// ZooKeeper treats -1 as unlimited. Menagerie uses its default instead, because a handshake is the most expensive work
-/// that an unauthenticated client can trigger.
+/// ZooKeeper treats zero or less as unlimited. Menagerie uses its default instead, because a handshake is the most
+/// expensive work that an unauthenticated client can trigger.
 fn handshake_limit(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
     let default = crate::server::config::ServerTlsConfig::default().max_concurrent_handshakes;
-    Ok(value.int_or_default(1)?.unwrap_or(default).min(MAX_INT))
+    Ok(optional_limit(value)?.unwrap_or(default))
 }

@@ -41,6 +41,10 @@ impl ConfigDraft {
         self.config.tls.client_address = self.secure_address()?;
         self.check_client_ports()?;
         self.admin_addresses()?;
+        // As in ZooKeeper, `hostnameVerification=false` turns off the checks in both directions.
+        for tls in [&mut self.config.tls.clients, &mut self.config.tls.members] {
+            tls.verify_client_names &= tls.verify_server_names;
+        }
         self.config.auth.x509 = self.config.tls.accepts_client_tls();
         self.authentication()?;
         self.add_ensemble_warnings();

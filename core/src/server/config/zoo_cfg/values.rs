@@ -51,8 +51,12 @@ impl RawConfigValue<'_> {
         self.keyword(&[("true", true), ("false", false)])
     }
 
-    /// Parses `yes` or `no`, ignoring case.
-    pub(super) fn yes_no(self) -> Result<bool, InvalidConfigValue> {
+    /// Parses `yes` or `no`, ignoring case. ZooKeeper takes any other word for the key's `default`, so `true` or
+    /// `false` is accepted only if it means that default.
+    pub(super) fn yes_no(self, default: bool) -> Result<bool, InvalidConfigValue> {
+        if self.boolean().is_ok_and(|value| value == default) {
+            return Ok(default);
+        }
         self.keyword(&[("yes", true), ("no", false)])
     }
 
@@ -64,6 +68,21 @@ impl RawConfigValue<'_> {
         let number = self.long().ok().and_then(|number| T::try_from(number).ok());
         let inside = number.filter(|number| (min..=max).contains(number));
         inside.ok_or_else(|| InvalidConfigValue(format!("a number from {min} to {max}")))
+    }
+
+    /// Parses a Java `int`, and raises a value below `min` to `min`.
+    pub(super) fn int_raised_to(self, min: u32) -> Result<u32, InvalidConfigValue> {
+        Ok(u32::try_from(self.int(i32::MIN, i32::MAX)?).unwrap_or(0).max(min))
+    }
+
+    /// Parses a timeout in milliseconds, where zero or less means no timeout.
+    pub(super) fn timeout_ms(self) -> Result<u32, InvalidConfigValue> {
+        Ok(optional_limit(self)?.unwrap_or(MAX_INT))
+    }
+
+    /// Returns the string, or `None` if it is empty.
+    pub(super) fn optional_text(self) -> Option<String> {
+        self.text().ok()
     }
 
     /// Parses a port number, 0 to 65535.
@@ -149,9 +168,9 @@ pub(super) fn put<T>(field: &mut T, value: Result<T, InvalidConfigValue>) -> Res
     Ok(())
 }
 
-/// Parses a limit where 0 means unlimited.
+/// Parses a limit where zero or less means unlimited.
 pub(super) fn optional_limit(value: RawConfigValue<'_>) -> Result<Option<u32>, InvalidConfigValue> {
-    Ok(Some(value.int(0, MAX_INT)?).filter(|&limit| limit > 0))
+    Ok(Some(value.int_raised_to(0)?).filter(|&limit| limit > 0))
 }
 
 #[cfg(test)]
@@ -199,7 +218,7 @@ mod tests {
     #[test]
     fn keywords_ignore_case_and_reject_other_values() {
         assert!(RawConfigValue("TRUE").boolean().unwrap());
-        assert!(!RawConfigValue("No").yes_no().unwrap());
+        assert!(!RawConfigValue("No").yes_no(true).unwrap());
         for bad in ["yes", "1", ""] {
             assert!(RawConfigValue(bad).boolean().is_err(), "{bad}");
         }

@@ -20,7 +20,14 @@ pub(super) struct TlsHandshakeLimiter {
     max_total: usize,
     all: Arc<Semaphore>,
     max_per_address: usize,
-    by_address: Mutex<BTreeMap<IpAddr, Arc<Semaphore>>>,
+    by_address: Mutex<BTreeMap<IpAddr, AddressLimits>>,
+}
+
+#[derive(Clone)]
+struct AddressLimits {
+    permits: Arc<Semaphore>,
+    /// Held while a handshake waits for a global permit, so that addresses take these permits in rotation.
+    global_waiter: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A permit for one TLS handshake, released on drop.
@@ -48,19 +55,22 @@ impl TlsHandshakeLimiter {
 
     /// Waits for a handshake permit. Cancel safe.
     pub(super) async fn acquire(&self, address: IpAddr) -> TlsHandshakePermit<'_> {
-        let per_address =
-            Arc::clone(self.lock().entry(address).or_insert_with(|| Arc::new(Semaphore::new(self.max_per_address))));
+        let new_limits =
+            || AddressLimits { permits: Arc::new(Semaphore::new(self.max_per_address)), global_waiter: Arc::default() };
+        let AddressLimits { permits: per_address, global_waiter } =
+            self.lock().entry(address).or_insert_with(new_limits).clone();
         // Create the guard before waiting, so that its `Drop` cleans up the address entry on cancellation too.
         let mut guard = TlsHandshakePermit { limiter: self, address, permits: None };
         // Acquire the per-address permit first, so that one address cannot fill the global wait queue.
         let own = per_address.acquire_owned().await;
+        let _waiting = global_waiter.lock().await;
         let all = Arc::clone(&self.all).acquire_owned().await;
         // The semaphores are never closed, so neither acquire can fail.
         guard.permits = own.ok().zip(all.ok());
         guard
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Arc<Semaphore>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, AddressLimits>> {
         self.by_address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -88,7 +98,7 @@ impl Drop for TlsHandshakePermit<'_> {
         self.permits = None;
         let mut by_address = self.limiter.lock();
         // Waiters also hold a reference, so a count of 1 means that the address is unused.
-        if by_address.get(&self.address).is_some_and(|per_address| Arc::strong_count(per_address) == 1) {
+        if by_address.get(&self.address).is_some_and(|limits| Arc::strong_count(&limits.permits) == 1) {
             by_address.remove(&self.address);
         }
     }

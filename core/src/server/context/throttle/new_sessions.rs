@@ -8,8 +8,10 @@ use super::SessionThrottleConfig;
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectKind {
-    /// Creates a new session.
+    /// Creates a global session.
     Open,
+    /// Creates a local session.
+    OpenLocal,
     /// Resumes an existing session.
     Renew,
 }
@@ -71,6 +73,7 @@ impl SessionThrottle {
         match kind {
             _ if !self.config.weight_enabled => 1,
             ConnectKind::Open => self.config.global_session_weight.into(),
+            ConnectKind::OpenLocal => self.config.local_session_weight.into(),
             ConnectKind::Renew => self.config.renew_session_weight.into(),
         }
     }
@@ -135,6 +138,7 @@ mod tests {
         let bucket = SessionThrottle::new(config);
         assert!(bucket.admit(ConnectKind::Open, 0, 0.5) && bucket.admit(ConnectKind::Renew, 0, 0.5));
         assert!(!bucket.admit(ConnectKind::Renew, 0, 0.5), "one token is left");
+        assert!(bucket.admit(ConnectKind::OpenLocal, 0, 0.5));
     }
 
     #[test]

@@ -31,6 +31,16 @@ impl ClientConnection {
             return if is_match { self.reply_with_code(xid, ErrorCode::Ok) } else { self.pipeline.close() };
         }
         let authenticated = auth::authenticate(&self.host.context.auth, &scheme, credentials.as_deref(), &remote);
+        let new_ids = authenticated.as_deref().unwrap_or_default();
+        let is_wrong_super = auth::is_wrong_super_password(&self.host.context.auth, new_ids);
+        if is_wrong_super || new_ids.iter().any(|id| id.scheme == "super") {
+            self.throttle_login(is_wrong_super);
+        }
+        if is_wrong_super {
+            // As in ZooKeeper, the client gets an ordinary digest identity and no error.
+            self.host.context.metrics.auth_failed.add(1);
+            tracing::warn!(remote = %self.host.handle.remote, "wrong password for the super user");
+        }
         let err = if authenticated.is_some_and(|authenticated| self.add_ids(authenticated)) {
             ErrorCode::Ok
         } else {
@@ -43,7 +53,9 @@ impl ClientConnection {
             ErrorCode::AuthFailed
         };
         let name = if scheme == "digest" { digest_user(credentials.as_deref()) } else { String::new() };
-        self.host.audit_login(&scheme, &name, err);
+        // A client that swaps its arguments sends `user:password` as the scheme.
+        let scheme = scheme.split(':').next().unwrap_or_default();
+        self.host.audit_login(scheme, &name, if is_wrong_super { ErrorCode::AuthFailed } else { err });
         self.reply_with_code(xid, err);
     }
 
@@ -81,9 +93,13 @@ impl ClientConnection {
         if !within_limits(&ids) {
             return false;
         }
+        let had_required_auth = self.host.context.auth.has_required_auth(&self.host.ids);
         self.host.ids_bytes = total_bytes(&ids);
         self.host.ids = ids.into();
         self.host.handle.set_ids(Arc::clone(&self.host.ids));
+        if !had_required_auth {
+            self.record_identity();
+        }
         true
     }
 

@@ -15,6 +15,7 @@ use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, WritePermit, WritePermitWaiter};
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::MetricsBatch;
+use crate::state::auth;
 use crate::wire::jute::BytesPacker;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
 
@@ -156,7 +157,16 @@ impl ConnectionContext {
     }
 
     fn audit_record(&self, operation: &'static str, result: audit::AuditOutcome) -> AuditRecord {
-        AuditRecord::for_client(self.session, &self.ids, self.handle.remote.ip(), operation, result)
+        let record =
+            |ids: &[Id]| AuditRecord::for_client(self.session, ids, self.handle.remote.ip(), operation, result);
+        let has_wrong_super = |ids: &[Id]| auth::is_wrong_super_password(&self.context.auth, ids);
+        if !has_wrong_super(&self.ids[..]) {
+            return record(&self.ids[..]);
+        }
+        // A wrong password yields an ordinary identity with the super user's name, which the log must not show.
+        let others: Vec<Id> =
+            self.ids.iter().filter(|id| !has_wrong_super(std::slice::from_ref(*id))).cloned().collect();
+        record(&others[..])
     }
 }
 
@@ -244,6 +254,10 @@ impl PipelineHost for ConnectionContext {
         !self.handle.is_under_memory_pressure()
     }
 
+    fn checks_acls_eagerly(&self) -> bool {
+        self.context.config.eager_acl_check
+    }
+
     fn is_overloaded(&self) -> bool {
         let limit = self.context.config.global_outstanding_limit as usize;
         self.context.outstanding.load(Ordering::Relaxed) > limit || self.context.registry.received.is_exceeded()
@@ -291,10 +305,10 @@ impl PipelineHost for ConnectionContext {
         });
     }
 
-    fn on_throttled(&mut self, tag: &RequestMetadata) {
+    fn on_refused(&mut self, tag: &RequestMetadata, code: ErrorCode) {
         if let Some(write) = &tag.audit {
             let record = |operation, result| self.audit_record(operation, result);
-            self.context.audit.log(|| write.refused(ErrorCode::ThrottledOp, record));
+            self.context.audit.log(|| write.refused(code, record));
         }
     }
 

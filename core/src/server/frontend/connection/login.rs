@@ -2,6 +2,7 @@
 //! taken.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -23,6 +24,8 @@ pub(super) struct SaslLoginState {
     step: Option<Box<SaslStep>>,
     /// Number of exchanges started since the last successful one.
     attempts: u8,
+    /// The time in milliseconds to hold back the reply to the latest login, of any scheme, because of failed logins.
+    delay_ms: u16,
 }
 
 #[derive(Debug)]
@@ -36,9 +39,10 @@ enum SaslStep {
 }
 
 impl SaslLoginState {
-    /// Returns true if a Kerberos token is waiting to be verified. No requests are taken until then.
-    pub(super) fn has_pending_token(&self) -> bool {
-        matches!(self.step.as_deref(), Some(SaslStep::VerifyingKerberos { .. }))
+    /// Returns true if a Kerberos token is waiting to be verified, or the reply to a login is delayed. No requests are
+    /// taken and no output is sent until [`ClientConnection::finish_login_step`] has run.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.delay_ms > 0 || matches!(self.step.as_deref(), Some(SaslStep::VerifyingKerberos { .. }))
     }
 }
 
@@ -79,8 +83,25 @@ impl ClientConnection {
         }
     }
 
+    /// Waits out the delay of a login, or verifies the pending Kerberos token.
+    ///
+    /// Closing the connection does not shorten the delay. A client could cause that from another connection, and would
+    /// get the reply early.
+    pub(super) async fn finish_login_step(&mut self) {
+        match std::mem::take(&mut self.login.delay_ms) {
+            0 => self.verify_kerberos_token().await,
+            delay_ms => tokio::time::sleep(Duration::from_millis(delay_ms.into())).await,
+        }
+    }
+
+    /// Records the outcome of a password check, and delays the reply if this address has had failed logins.
+    pub(super) fn throttle_login(&mut self, has_failed: bool) {
+        let delay = self.host.context.registry.failed_logins.record(self.host.handle.remote.ip(), has_failed);
+        self.login.delay_ms = u16::try_from(delay.as_millis()).unwrap_or(u16::MAX);
+    }
+
     /// Verifies and answers the pending Kerberos token. GSSAPI reads files, so this runs between iterations.
-    pub(super) async fn verify_kerberos_token(&mut self) {
+    async fn verify_kerberos_token(&mut self) {
         let Some(SaslStep::VerifyingKerberos { xid, token, acceptor }) = self.login.step.take().map(|step| *step)
         else {
             return;
@@ -148,11 +169,13 @@ impl ClientConnection {
         }
         tracing::debug!(remote = %self.host.handle.remote, user, "SASL authentication succeeded");
         self.login.attempts = 0;
+        self.throttle_login(false);
         self.host.audit_login("sasl", user, ErrorCode::Ok);
         self.reply_with_token(xid, last_token);
     }
 
     fn handle_bad_credentials(&mut self, xid: i32, name: &str, reason: &str) {
+        self.throttle_login(true);
         self.host.audit_login("sasl", name, ErrorCode::AuthFailed);
         let is_allowed = self.host.context.config.sasl.as_ref().is_some_and(|config| config.allow_failed);
         if is_allowed && !self.is_login_required() {

@@ -8,6 +8,7 @@ mod buffers;
 mod credentials;
 mod host;
 mod login;
+mod resume;
 mod socket;
 
 use std::sync::Arc;
@@ -25,10 +26,13 @@ use crate::server::mailbox::LoopEvent;
 use crate::wire::{ErrorCode, Zxid, frame};
 use host::{ConnectionContext, RequestMetadata};
 use login::SaslLoginState;
+pub(super) use resume::{ResumeCheck, catch_up_for_resume, check_resume};
 use socket::MAX_READ_AHEAD_BYTES;
 
 /// Size of the length prefix of a frame.
 const LENGTH_BYTES: usize = 4;
+/// Maximum size of a connect request, and of any request before a required login. A Kerberos ticket fits.
+pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 
 /// A client connection with an established session.
 pub(super) struct ClientConnection {
@@ -130,8 +134,8 @@ impl ClientConnection {
         let (mut message, mut has_waited) = (None, false);
         loop {
             self.iterate(message.take());
-            if self.login.has_pending_token() {
-                Box::pin(self.verify_kerberos_token()).await;
+            if self.login.is_waiting() {
+                Box::pin(self.finish_login_step()).await;
                 continue;
             }
             let must_yield = self.pipeline.must_yield();
@@ -193,7 +197,7 @@ impl ClientConnection {
         let shared = Arc::clone(&self.host.context.shared);
         self.pipeline.drain_messages(&mut self.host, &mut LazyTreeGuard::new(&shared));
         // Unwritten bytes are lost, like any data in flight when a connection closes.
-        let _ = stream.try_write(self.pipeline.output());
+        let _ = stream.try_write_frames(self.pipeline.output());
     }
 
     /// Runs one pipeline iteration. `message` has already been taken from the head of the replica's message queue.
@@ -220,14 +224,28 @@ impl ClientConnection {
         handle.pending_requests.store(self.pipeline.pending_count(), Ordering::Relaxed);
         handle.pending_bytes.store(self.pipeline.pending_bytes(), Ordering::Relaxed);
         handle.input_bytes.store(input_bytes, Ordering::Relaxed);
-        self.memory.set(self.pipeline.pending_bytes() + input_bytes);
+        if self.has_required_auth() {
+            self.memory.set(self.pipeline.pending_bytes() + input_bytes);
+        }
+    }
+
+    /// Returns false until a required login has succeeded. Until then, the connection uses none of the memory budgets
+    /// that clients share.
+    fn has_required_auth(&self) -> bool {
+        self.host.context.auth.has_required_auth(&self.host.ids)
+    }
+
+    fn max_frame_bytes(&self) -> usize {
+        let configured = self.host.context.config.jute_maxbuffer;
+        if self.has_required_auth() { configured } else { configured.min(MAX_UNAUTHENTICATED_FRAME_BYTES) }
     }
 
     /// Submits complete frames from the input buffer for as long as the pipeline accepts them.
     fn submit_requests(&mut self, view: &mut LazyTreeGuard<'_>) {
         let (mut requests, mut bytes) = (0, 0);
-        while self.pipeline.can_submit(&self.host) && !self.login.has_pending_token() && self.reserve_large_request() {
-            match frame::take(&mut self.host.input, self.host.context.config.jute_maxbuffer) {
+        while self.pipeline.can_submit(&self.host) && !self.login.is_waiting() && self.reserve_large_request() {
+            let max_bytes = self.max_frame_bytes();
+            match frame::take(&mut self.host.input, max_bytes) {
                 Ok(Some(frame)) => {
                     requests += 1;
                     bytes += (LENGTH_BYTES + frame.len()) as u64;
@@ -269,6 +287,9 @@ impl ClientConnection {
     ///
     /// Returns false and closes the connection if the reservation would exceed `largeRequestMaxBytes`.
     fn reserve_large_request(&mut self) -> bool {
+        if !self.has_required_auth() {
+            return true;
+        }
         let ConnectionContext { context, handle, input, large_request, .. } = &mut self.host;
         let Some(length) = input.first_chunk::<LENGTH_BYTES>() else { return true };
         let length = u32::from_be_bytes(*length) as usize;
@@ -303,9 +324,9 @@ impl ClientConnection {
         }
     }
 
-    /// Returns true while no requests are taken, because of backpressure or an unverified Kerberos token.
+    /// Returns true while no requests are taken, because of backpressure or an unfinished login step.
     fn is_paused(&self) -> bool {
-        self.login.has_pending_token() || self.pipeline.is_backpressured(&self.host)
+        self.login.is_waiting() || self.pipeline.is_backpressured(&self.host)
     }
 
     /// Sends an authentication reply that has no body.

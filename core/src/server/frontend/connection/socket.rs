@@ -56,7 +56,7 @@ impl ClientConnection {
             let written = if self.pipeline.output().is_empty() {
                 stream.try_flush().map(|()| 0)
             } else {
-                stream.try_write(self.pipeline.output())
+                stream.try_write_frames(self.pipeline.output())
             };
             match written {
                 Ok(0) if !self.pipeline.output().is_empty() => return Err(ClosedBy::Client),

@@ -15,20 +15,33 @@ use crate::server::mailbox::LoopEvent;
 /// Returns the `dump` output, or `None` if the server is stopping.
 pub(super) async fn dump(context: &ServerContext) -> Option<String> {
     let mut text = String::from("SessionTracker dump:\n");
+    if context.config.has_local_sessions() {
+        let sessions = session_expiries(context, LoopEvent::GetLocalSessionExpiries).await?;
+        buckets(&mut text, context, "Local Session", sessions);
+    }
     if context.mode().is_some_and(|mode| mode == "follower" || mode == "observer") {
         write_global_sessions(&mut text, context);
     } else {
-        let (answer, sessions) = oneshot::channel();
-        context.events.send(LoopEvent::GetSessionExpiries(answer)).ok()?;
-        let sessions = sessions.await.ok()?;
-        let lines = |sessions: Vec<i64>| sessions.into_iter().map(|session| format!("0x{session:x}")).collect();
-        let sessions = sessions.into_iter().map(|(due_ms, ids)| (due_ms, lines(ids)));
-        buckets(&mut text, context, "Session", sessions.collect());
+        let sessions = session_expiries(context, LoopEvent::GetSessionExpiries).await?;
+        let label = if context.config.has_local_sessions() { "Global Session" } else { "Session" };
+        buckets(&mut text, context, label, sessions);
     }
     ephemerals(&mut text, context);
     text += "Connections dump:\n";
     buckets(&mut text, context, "Connections", connections(context));
     Some(text)
+}
+
+/// Sends `request` to the event loop, and returns the formatted session ids by expiry time.
+async fn session_expiries(
+    context: &ServerContext,
+    request: impl FnOnce(oneshot::Sender<Vec<(u64, Vec<i64>)>>) -> LoopEvent,
+) -> Option<BTreeMap<u64, Vec<String>>> {
+    let (answer, sessions) = oneshot::channel();
+    context.events.send(request(answer)).ok()?;
+    let sessions = sessions.await.ok()?;
+    let lines = |sessions: Vec<i64>| sessions.into_iter().map(|session| format!("0x{session:x}")).collect();
+    Some(sessions.into_iter().map(|(due_ms, ids)| (due_ms, lines(ids))).collect())
 }
 
 /// Writes all sessions and their timeouts. Used on learners, because only the leader tracks expiry times.

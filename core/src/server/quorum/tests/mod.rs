@@ -8,7 +8,7 @@ mod login;
 mod member;
 mod quorum_port;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
@@ -54,6 +54,7 @@ fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> TransportSettings
         init_timeout: TEST_TIMEOUT,
         leader_timeout: TEST_TIMEOUT,
         auth: None,
+        allowed_observers: BTreeMap::new(),
         max_packet_bytes: 1 << 20,
         tls: ServerTlsConfig::default(),
     }

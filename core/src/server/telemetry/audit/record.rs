@@ -101,14 +101,16 @@ impl AuditRecord {
 /// Joins the caller's user names with commas, with the IP address last.
 fn users(ids: &[Id]) -> String {
     let (addresses, names): (Vec<&Id>, Vec<&Id>) = ids.iter().partition(|id| id.scheme == "ip");
-    let all = names.into_iter().chain(addresses).map(auth::user_name).filter(|name| !name.is_empty());
+    let all = names.into_iter().chain(addresses).map(auth::loggable_name).filter(|name| !name.is_empty());
     sanitize(&all.collect::<Vec<_>>().join(","))
 }
 
-/// Truncates `text` and replaces control characters, so that client input cannot forge a field or a record.
+/// Truncates `text` and replaces control characters and line separators, so that client input cannot forge a field or
+/// a record.
 pub(super) fn sanitize(text: &str) -> String {
     let end = text.floor_char_boundary(MAX_FIELD_BYTES);
-    let mut kept: String = text[..end].chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect();
+    let is_unsafe = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
+    let mut kept: String = text[..end].chars().map(|c| if is_unsafe(c) { '\u{fffd}' } else { c }).collect();
     if end < text.len() {
         kept.push('…');
     }

@@ -167,11 +167,13 @@ fn kind(flags: i32) -> Option<&'static str> {
     })
 }
 
-/// Formats an ACL with digest hashes masked, because a password can often be brute-forced from its hash.
+/// Formats an ACL without credentials. A password can often be brute-forced from a digest hash, and users commonly put
+/// a plain `user:password` into `auth` and `digest` entries.
 fn format_acl(acl: &[Acl]) -> String {
     let entries = acl.iter().map(|entry| match (entry.id.scheme.as_str(), entry.id.id.split_once(':')) {
-        ("digest", Some((user, _))) => Acl::new(entry.perms, "digest", format!("{user}:x")).to_string(),
-        _ => entry.to_string(),
+        ("world" | "ip" | "sasl" | "x509", _) => entry.to_string(),
+        (scheme, Some((user, _))) => Acl::new(entry.perms, scheme, format!("{user}:x")).to_string(),
+        (scheme, None) => Acl::new(entry.perms, scheme, if entry.id.id.is_empty() { "" } else { "x" }).to_string(),
     });
     sanitize(&entries.collect::<Vec<_>>().join(","))
 }

@@ -94,6 +94,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) replica_queue: AtomicUsize,
     /// Whether writes are paused for lack of disk space.
     pub(crate) disk_is_full: AtomicBool,
+    /// The earliest expiry of the certificates in use, in seconds since the Unix epoch. 0 without TLS.
+    pub(crate) certificate_expiry_s: AtomicU64,
     /// Number of times that files were purged because disk space was low.
     pub(crate) low_space_purges: AtomicCounter,
     /// Gauge of the log entries queued for the disk thread.

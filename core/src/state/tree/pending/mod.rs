@@ -3,6 +3,8 @@
 //!
 //! It stores only the znodes that pending proposals change, and reads all others from the `DataTree`.
 
+mod quotas;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
+use quotas::PendingQuotas;
 
 /// The state of a znode once all pending proposals are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +94,7 @@ pub struct PendingTree {
     growth: i64,
     /// The number of entries that the write being validated has added to `size_changes`.
     new_size_changes: usize,
+    quotas: PendingQuotas,
 }
 
 impl PendingTree {
@@ -108,6 +112,7 @@ impl PendingTree {
             size_changes: VecDeque::new(),
             growth: 0,
             new_size_changes: 0,
+            quotas: PendingQuotas::default(),
         }
     }
 
@@ -139,6 +144,7 @@ impl PendingTree {
         self.undo.clear();
         self.digest_before = self.digest;
         self.new_size_changes = 0;
+        self.quotas.begin();
     }
 
     /// Undoes all changes since [`PendingTree::begin`].
@@ -156,6 +162,7 @@ impl PendingTree {
             }
         }
         self.digest = self.digest_before;
+        self.quotas.roll_back();
         for _ in 0..std::mem::take(&mut self.new_size_changes) {
             self.growth -= self.size_changes.pop_back().map_or(0, |(_, bytes)| bytes);
         }
@@ -191,6 +198,7 @@ impl PendingTree {
 
     /// Drops the changes up to and including `zxid`, which the tree now contains.
     pub fn applied(&mut self, zxid: Zxid) {
+        self.quotas.applied(zxid);
         while let Some((_, bytes)) = self.size_changes.pop_front_if(|(of, _)| *of <= zxid) {
             self.growth -= bytes;
         }
@@ -310,6 +318,7 @@ impl OverlayWriter<'_> {
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
             self.resize(at.path.len() + node.state.data_length, 0);
+            self.count_deleted(at.path, node.state.data_length);
         }
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
@@ -367,6 +376,7 @@ impl ZnodeStore for OverlayWriter<'_> {
         self.resize(0, path.len() + state.data_length);
         self.pending.put(key, Some(ChangedNode { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
+        self.count_created(path, data);
         NodeHandle::Changed(key)
     }
 
@@ -388,6 +398,7 @@ impl ZnodeStore for OverlayWriter<'_> {
             change(&mut node.state.stat);
         });
         self.resize(before, after);
+        self.count_data_change(at.path, before, data);
     }
 
     fn set_acl(&mut self, at: LocatedNode<'_, NodeHandle>, acl: &[Acl]) {

@@ -120,3 +120,61 @@ fn close_deletes_applied_and_pending_ephemerals() {
     assert_predicts(&tree, &pending, &tree);
     assert!(tree.node("/c").is_some() && tree.node("/d").is_none());
 }
+
+/// Generates a valid write to one of the znodes of the quotas on `/a` and `/a/b`.
+fn random_quota_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTree) -> Txn {
+    let subject = ["/a", "/a/b"][random.next_u32() as usize % 2];
+    let name = ["zookeeper_limits", "zookeeper_stats"][random.next_u32() as usize % 2];
+    let path = format!("/zookeeper/quota{subject}/{name}");
+    let data = Some(["count=1,bytes=2", "count=7,bytes=9", "invalid"][random.next_u32() as usize % 3].into());
+    if pending.node(tree, &path).is_none() {
+        Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 })
+    } else if random.next_u32().is_multiple_of(3) {
+        Txn::Delete { path }
+    } else {
+        Txn::SetData { path, data, version: 1 }
+    }
+}
+
+#[test]
+fn pending_tree_predicts_quota_limits_and_usage() {
+    let with_quota_parents = || {
+        let mut tree = DataTree::new();
+        for path in ["/zookeeper/quota/a", "/zookeeper/quota/a/b"] {
+            let txn = create(&tree, &PendingTree::new(&tree), path, false).unwrap();
+            tree.apply(&header(1, 1, &txn), &txn, &mut Vec::new());
+        }
+        tree
+    };
+    for seed in 0..100 {
+        let mut random = Pcg32::new(seed, 0);
+        let (mut tree, mut applied) = (with_quota_parents(), with_quota_parents());
+        let mut pending = PendingTree::new(&tree);
+        let mut waiting = VecDeque::new();
+        for zxid in 2..200 {
+            pending.begin();
+            let txn = if random.next_u32().is_multiple_of(4) {
+                Some(random_quota_txn(&mut random, &tree, &pending))
+            } else {
+                random_txn(&mut random, &tree, &pending)
+            };
+            let Some(txn) = txn else { continue };
+            let header = header(zxid, 1, &txn);
+            pending.stage(&tree, &header, &txn);
+            if random.next_u32().is_multiple_of(4) {
+                pending.roll_back();
+            } else {
+                applied.apply(&header, &txn, &mut Vec::new());
+                waiting.push_back((header, txn));
+            }
+            while waiting.len() > random.next_u32() as usize % 16 {
+                let (header, txn) = waiting.pop_front().unwrap();
+                tree.apply(&header, &txn, &mut Vec::new());
+                pending.applied(header.zxid);
+            }
+            for path in PATHS {
+                assert_eq!(pending.quota(&tree, path), applied.quota(path), "seed {seed}, zxid {zxid}, {path}");
+            }
+        }
+    }
+}

@@ -16,19 +16,25 @@ pub(super) struct QuotaPaths(BTreeSet<Box<str>>);
 
 impl QuotaPaths {
     /// Returns `path` or its nearest ancestor that has a quota. As in ZooKeeper, a quota on the root has no effect.
-    fn nearest<'a>(&self, path: &'a str) -> Option<&'a str> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let mut at = path;
-        while !at.is_empty() {
-            if self.0.contains(at) {
-                return Some(at);
-            }
-            at = at.rfind('/').map_or("", |slash| &at[..slash]);
-        }
-        None
+    pub(super) fn nearest<'a>(&self, path: &'a str) -> Option<&'a str> {
+        if self.0.is_empty() { None } else { nearest_subject(path, |at| self.contains(at)) }
     }
+
+    pub(super) fn contains(&self, path: &str) -> bool {
+        self.0.contains(path)
+    }
+}
+
+/// Returns `path` or its nearest ancestor, other than the root, for which `has_quota` is true.
+pub(super) fn nearest_subject(path: &str, has_quota: impl Fn(&str) -> bool) -> Option<&str> {
+    let mut at = path;
+    while !at.is_empty() {
+        if has_quota(at) {
+            return Some(at);
+        }
+        at = at.rfind('/').map_or("", |slash| &at[..slash]);
+    }
+    None
 }
 
 /// A quota's limits and current usage.
@@ -122,6 +128,12 @@ impl DataTree {
         let Some(handle) = self.arena.find(&path) else {
             return;
         };
+        let (znodes, bytes) = self.subtree_usage(subject);
+        self.put_stats(LocatedNode { handle, path: &path }, &Quota::used(znodes, bytes));
+    }
+
+    /// Returns the number of znodes and of data bytes in the subtree at `subject`.
+    pub(super) fn subtree_usage(&self, subject: &str) -> (i64, i64) {
         let (mut znodes, mut bytes) = (0, 0);
         let mut stack: Vec<u32> = self.arena.find(subject).into_iter().collect();
         while let Some(node) = stack.pop().and_then(|slot| self.arena.get(slot)) {
@@ -129,7 +141,7 @@ impl DataTree {
             bytes += node.data_length().unwrap_or(0) as i64;
             stack.extend_from_slice(node.children());
         }
-        self.put_stats(LocatedNode { handle, path: &path }, &Quota::used(znodes, bytes));
+        (znodes, bytes)
     }
 
     fn put_stats(&mut self, at: LocatedNode<'_, u32>, used: &Quota) {

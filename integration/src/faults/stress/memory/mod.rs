@@ -41,7 +41,8 @@ pub struct MemoryStressOptions {
 /// # Errors
 /// Fails if the ensemble is unusable.
 pub fn run(target: &StressTarget, options: &MemoryStressOptions) -> TestResult<StressReport> {
-    let mut ensemble = target.builder()?.set("maxClientCnxns", "60").start()?;
+    // The attacker connects from loopback, but stands for a remote client.
+    let mut ensemble = target.builder()?.set("maxClientCnxns", "60").set("proxyAddresses", "none").start()?;
     let follower = ensemble.follower()?;
     let port = ensemble.member(follower).spec().client_address().port();
     // Warm up first, so that one-time allocations are not attributed to an attack.

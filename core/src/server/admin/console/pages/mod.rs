@@ -35,7 +35,7 @@ pub(super) fn render(request: &ConsoleRequest, form_error: Option<&ConsoleError>
         @if let Some(error) = error { p.notice.bad role="alert" { (error) } }
         @match &content {
             Ok(content) => (content),
-            Err(ConsoleError::LoginRequired | ConsoleError::Unreadable(_) | ConsoleError::NotWhitelisted(_)) => (forms::login(request)),
+            Err(ConsoleError::LoginRequired | ConsoleError::VerifiedLoginRequired | ConsoleError::Unreadable(_) | ConsoleError::NotWhitelisted(_)) => (forms::login(request)),
             Err(_) => (components::breadcrumbs(request.params.path().unwrap_or("/"))),
         }
     };

@@ -1,5 +1,8 @@
 //! Pages for the ensemble's sessions, with their ephemeral znodes and watches.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
 use maud::{Markup, Render, html};
 
 use super::super::params::MAX_PATH_BYTES;
@@ -25,7 +28,7 @@ const KINDS: [(WatcherKind, &str); 4] = [
 pub(super) fn list(request: &ConsoleRequest) -> Markup {
     let (shared, clients, wanted) =
         (&request.context.shared, ClientLocations::of(request), request.params.text("filter").trim());
-    let mut sessions = Vec::from_iter(shared.sessions());
+    let mut sessions = Vec::from_iter(session_timeouts(request));
     let all = sessions.len();
     if !wanted.is_empty() {
         sessions.retain(|(id, _)| format!("{id:#x} {}", clients.address(*id).unwrap_or_default()).contains(wanted));
@@ -63,7 +66,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let id = request.params.text("id");
     let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
     let session = u64::from_str_radix(id.trim_start_matches("0x"), 16).map_err(|_| missing())? as i64;
-    let timeout_ms = *request.context.shared.sessions().get(&session).ok_or_else(missing)?;
+    let timeout_ms = *session_timeouts(request).get(&session).ok_or_else(missing)?;
     let (all, paths) = ephemeral_paths(request, session);
     // The whitelist applies only if the user can read none of the session's ephemeral znodes, because the `Stat` of
     // such a znode already reveals the session id.
@@ -90,6 +93,20 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             } }
         }
     })
+}
+
+/// Returns the timeout, in milliseconds, of each global session and of each local session that is connected here.
+fn session_timeouts(request: &ConsoleRequest) -> BTreeMap<i64, i32> {
+    let mut sessions = request.context.shared.sessions();
+    if request.context.config.has_local_sessions() {
+        for handle in request.context.registry.all() {
+            let session = handle.session.load(Ordering::Relaxed);
+            if session != 0 {
+                sessions.entry(session).or_insert(handle.timeout_ms.load(Ordering::Relaxed) as i32);
+            }
+        }
+    }
+    sessions
 }
 
 fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {

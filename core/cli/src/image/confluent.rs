@@ -1,0 +1,123 @@
+//! Maps the `ZOOKEEPER_*` variables of Confluent's `cp-zookeeper` image to `zoo.cfg` keys.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use menagerie_core::server::config::ConfigError;
+
+use super::settings::ZooCfgBuilder;
+use super::variables::{EnvVariables, contradiction};
+
+/// Variables, without the prefix `ZOOKEEPER_`, and their keys.
+const VALUES: &[(&str, &str)] = &[
+    ("CLIENT_PORT", "clientPort"),
+    ("CLIENT_PORT_ADDRESS", "clientPortAddress"),
+    ("SECURE_CLIENT_PORT", "secureClientPort"),
+    ("CLIENT_PORT_UNIFICATION", "client.portUnification"),
+    ("TICK_TIME", "tickTime"),
+    ("INIT_LIMIT", "initLimit"),
+    ("SYNC_LIMIT", "syncLimit"),
+    ("MIN_SESSION_TIMEOUT", "minSessionTimeout"),
+    ("MAX_SESSION_TIMEOUT", "maxSessionTimeout"),
+    ("MAX_CLIENT_CNXNS", "maxClientCnxns"),
+    ("GLOBAL_OUTSTANDING_LIMIT", "globalOutstandingLimit"),
+    ("JUTE_MAX_BUFFER", "jute.maxbuffer"),
+    ("PRE_ALLOC_SIZE", "preAllocSize"),
+    ("SNAP_COUNT", "snapCount"),
+    ("FORCE_SYNC", "forceSync"),
+    ("FSYNC_WARNING_THRESHOLDMS", "fsync.warningthresholdms"),
+    ("AUTOPURGE_SNAP_RETAIN_COUNT", "autopurge.snapRetainCount"),
+    ("AUTOPURGE_PURGE_INTERVAL", "autopurge.purgeInterval"),
+    ("SYNC_ENABLED", "syncEnabled"),
+    ("ELECTION_ALG", "electionAlg"),
+    ("LEADER_SERVES", "leaderServes"),
+    ("CNX_TIMEOUT", "cnxTimeout"),
+    ("TCP_KEEP_ALIVE", "tcpKeepAlive"),
+    ("QUORUM_LISTEN_ON_ALL_IPS", "quorumListenOnAllIPs"),
+    ("SKIP_ACL", "skipACL"),
+    ("AUTH_PROVIDER_SASL", "authProvider.sasl"),
+    ("AUTH_PROVIDER_X509", "authProvider.x509"),
+    ("X509_AUTHENTICATION_PROVIDER_SUPER_USER", "X509AuthenticationProvider.superUser"),
+    ("SSL_AUTH_PROVIDER", "ssl.authProvider"),
+    ("SSL_QUORUM", "sslQuorum"),
+    ("ADMIN_ENABLE_SERVER", "admin.enableServer"),
+    ("ADMIN_SERVER_ADDRESS", "admin.serverAddress"),
+    ("ADMIN_SERVER_PORT", "admin.serverPort"),
+    ("ADMIN_IDLE_TIMEOUT", "admin.idleTimeout"),
+    ("ADMIN_COMMAND_URL", "admin.commandURL"),
+    ("4LW_COMMANDS_WHITELIST", "4lw.commands.whitelist"),
+];
+
+/// The same for `ZOOKEEPER_SSL_*` and `ssl.*`, and for `ZOOKEEPER_SSL_QUORUM_*` and `ssl.quorum.*`. `OCPS` is
+/// Confluent's spelling.
+const TLS_VALUES: &[(&str, &str)] = &[
+    ("KEYSTORE_LOCATION", "keyStore.location"),
+    ("KEYSTORE_PASSWORD", "keyStore.password"),
+    ("KEYSTORE_TYPE", "keyStore.type"),
+    ("TRUSTSTORE_LOCATION", "trustStore.location"),
+    ("TRUSTSTORE_PASSWORD", "trustStore.password"),
+    ("TRUSTSTORE_TYPE", "trustStore.type"),
+    ("CLIENT_AUTH", "clientAuth"),
+    ("ENABLED_PROTOCOLS", "enabledProtocols"),
+    ("CIPHER_SUITES", "ciphersuites"),
+    ("HOSTNAME_VERIFICATION", "hostnameVerification"),
+    ("HANDSHAKE_DETECTION_TIMEOUT_MILLIS", "handshakeDetectionTimeoutMillis"),
+    ("CONTEXT_SUPPLIER_CLASS", "context.supplier.class"),
+    ("CRL", "crl"),
+    ("OCPS", "ocsp"),
+];
+
+/// Variables with a list separated by semicolons, and the prefix of their keys, which are numbered from 1.
+const LISTS: [(&str, &str); 3] = [("SERVERS", "server"), ("GROUPS", "group"), ("WEIGHTS", "weight")];
+
+/// The directory below which Confluent's image has its two volumes.
+const VOLUMES: &str = "/var/lib/zookeeper";
+
+/// Consumes Confluent's variables. If there are any, also applies the defaults of that image.
+pub(super) fn read(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -> Result<(), ConfigError> {
+    if variables.contains("ZOOKEEPER_SERVERS") && settings.member_count() > 0 {
+        return Err(contradiction("ZOO_SERVERS and ZOOKEEPER_SERVERS are both set: set only one".to_owned()));
+    }
+    let mut take = |name: &str| variables.take(&[&format!("ZOOKEEPER_{name}")]);
+    let mut found = Vec::new();
+    for (name, key) in VALUES {
+        found.extend(take(name)?.map(|value| ((*key).to_owned(), value)));
+    }
+    for (names, keys) in [("SSL", "ssl"), ("SSL_QUORUM", "ssl.quorum")] {
+        for (name, key) in TLS_VALUES {
+            found.extend(take(&format!("{names}_{name}"))?.map(|value| (format!("{keys}.{key}"), value)));
+        }
+    }
+    for (name, prefix) in LISTS {
+        let list = take(name)?.unwrap_or_default();
+        let items = (1_u32..).zip(list.split(';').map(str::trim)).filter(|(_, item)| !item.is_empty());
+        found.extend(items.map(|(number, item)| (format!("{prefix}.{number}"), item.to_owned())));
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+    if found.iter().any(|(key, _)| key == "secureClientPort") {
+        // Confluent's image opens a plaintext port only if a variable asks for it.
+        settings.set_default("clientPort", "0");
+    }
+    for (key, value) in found {
+        settings.set(&key, Some(value));
+    }
+    for (key, value) in [("tickTime", "3000"), ("initLimit", "10"), ("syncLimit", "5")] {
+        settings.set_default(key, value);
+    }
+    for (key, name) in [("dataDir", "data"), ("dataLogDir", "log")] {
+        let directory = format!("{VOLUMES}/{name}");
+        if is_on_a_volume(&directory) || is_on_a_volume(VOLUMES) {
+            settings.set_default(key, &directory);
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `directory` exists outside the container's own file system. The image contains Confluent's
+/// directories, so that a new volume gets the right owner; their existence alone therefore means nothing.
+fn is_on_a_volume(directory: &str) -> bool {
+    let device = |path: &str| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    device(directory).is_some_and(|own| Some(own) != device("/"))
+}

@@ -1,0 +1,225 @@
+//! Local sessions (`localSessionsEnabled`), which exist only on the member that opened them.
+//!
+//! Opening, resuming, closing and expiring a local session need no transaction. The session cannot move to another
+//! member, and it ends when its member's role changes. To own an ephemeral znode, it must first be upgraded to a global
+//! session with the same id.
+//!
+//! The quorum protocol does not mark requests as local. As in ZooKeeper's `LeaderSessionTracker`, the leader takes an
+//! unknown session id from another member to be a local session of that member.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::reply::{DeferredReply, LocalSessionReply, close_reply};
+use super::request::{decode_body, null_as_empty};
+use super::sessions::accept_response;
+use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin};
+use crate::state::session::SessionTouchError;
+use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest};
+use crate::wire::txn::Txn;
+use crate::wire::{CreateMode, ErrorCode, OpCode, Zxid};
+
+/// The number of closed global sessions that a leader remembers.
+const MAX_CLOSED_SESSIONS: usize = 100_000;
+
+/// The global sessions that this leader closed most recently.
+///
+/// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass for
+/// that of a local session, and take effect after the session has lost its locks.
+#[derive(Debug, Default)]
+pub(super) struct ClosedSessions {
+    ids: BTreeSet<i64>,
+    order: VecDeque<i64>,
+}
+
+impl ClosedSessions {
+    pub(super) fn insert(&mut self, session: i64) {
+        if self.ids.insert(session) {
+            self.order.push_back(session);
+        }
+        if self.order.len() > MAX_CLOSED_SESSIONS
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.ids.remove(&oldest);
+        }
+    }
+}
+
+impl Replica {
+    /// Like [`Replica::session_buckets`], but for this member's local sessions.
+    pub fn local_session_buckets(&self) -> Vec<(u64, Vec<i64>)> {
+        self.clients.local.buckets().map(|(due_ms, sessions)| (due_ms, sessions.collect())).collect()
+    }
+
+    /// Opens a local session that is already attached to `conn`, and accepts the connection.
+    pub(super) fn open_local_session(&mut self, conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool>) {
+        self.clients.local.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+        self.shared.set_local_session_count(self.clients.local.len());
+        self.shared.local_identities().insert(session, None);
+        let response = accept_response(&self.config.auth.session_passwords, session, timeout_ms, read_only);
+        self.outputs.push_back(ReplicaOutput::Connected { conn, response });
+    }
+
+    /// Moves a local session to `conn`. The response waits for the writes from the session's previous connection, so
+    /// that the client's first read shows their outcome.
+    pub(super) fn resume_local_session(
+        &mut self,
+        conn: ConnId,
+        session: i64,
+        timeout_ms: i32,
+        read_only: Option<bool>,
+    ) {
+        self.clients.local.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+        self.attach_session(conn, session, timeout_ms);
+        let reply = LocalSessionReply::Resume { conn, session, timeout_ms, read_only };
+        self.reply_in_order(session, DeferredReply::LocalSession(reply));
+    }
+
+    /// Closes or upgrades a local session if `request` requires it. Returns whether the request has been handled
+    /// completely, which is never the case for a global session.
+    pub(super) fn handle_local_session_request(&mut self, request: &ReplicaRequest) -> bool {
+        let ReplicaRequest { conn, session, xid, op, .. } = *request;
+        match self.clients.local.touch(session, self.now.monotonic_ms) {
+            Ok(()) => {}
+            Err(SessionTouchError::Unknown) => return false,
+            // Drop a request behind `closeSession`. The leader would accept it.
+            Err(SessionTouchError::Closing) => return true,
+        }
+        let reply = if op == OpCode::CloseSession {
+            self.clients.local.set_closing(session);
+            DeferredReply::LocalSession(LocalSessionReply::Close { conn, session, xid })
+        } else if !creates_ephemeral(op, &request.body) {
+            return false;
+        } else if self.config.local_sessions_upgrading_enabled {
+            self.upgrade_session(session);
+            return false;
+        } else if op == OpCode::Multi {
+            // The leader must validate the multi, because an earlier operation may fail first.
+            return false;
+        } else {
+            DeferredReply::Ready { conn, xid, answer: Err(ErrorCode::EphemeralOnLocalSession) }
+        };
+        self.reply_in_order(session, reply);
+        true
+    }
+
+    /// Makes a local session global. Its `createSession` transaction and the record of its identity precede all of
+    /// its later requests.
+    fn upgrade_session(&mut self, session: i64) {
+        let Some(&SessionOwner::Local { timeout_ms, .. }) = self.clients.owners.get(session) else { return };
+        tracing::debug!(session = format_args!("0x{session:x}"), "upgrading local session");
+        self.clients.local.remove(session);
+        self.shared.set_local_session_count(self.clients.local.len());
+        if self.is_leader() {
+            self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+            self.propose(self.now, session, 0, Txn::CreateSession { timeout_ms }, TxnOrigin::Internal);
+        } else {
+            self.forward_new_session(session, timeout_ms, TxnOrigin::Internal);
+        }
+        let identity = self.shared.local_identities().get(&session).cloned().flatten();
+        if let Some(identity) = identity {
+            self.create_identity_record(self.now, session, identity);
+        }
+    }
+
+    /// Sends `reply` after the replies to all earlier requests of `session`.
+    fn reply_in_order(&mut self, session: i64, reply: DeferredReply) {
+        if self.is_leader() {
+            self.reply_after_proposals(reply);
+        } else {
+            self.reply_after_forwarded(session, reply);
+        }
+    }
+
+    /// Completes a resume or a close. `zxid` is the tree's last zxid.
+    pub(super) fn send_local_session_reply(&mut self, zxid: Zxid, reply: LocalSessionReply) {
+        match reply {
+            LocalSessionReply::Resume { conn, session, timeout_ms, read_only } => {
+                if self.clients.connections.contains(conn) {
+                    self.accept_resume(conn, session, timeout_ms, read_only);
+                }
+            }
+            LocalSessionReply::Close { conn, session, xid } => {
+                if self.end_local_session(session) == Some(conn) {
+                    let sink = self.shared.sink();
+                    self.replies.buffer_for(conn, sink).extend_from_slice(&close_reply(xid, zxid));
+                    self.replies.flush(sink, true);
+                }
+            }
+        }
+    }
+
+    /// Ends the local sessions that have timed out, and closes their connections.
+    pub(super) fn expire_local_sessions(&mut self) {
+        for session in self.clients.local.take_expired(self.now.monotonic_ms) {
+            tracing::info!(session = format_args!("0x{session:x}"), "local session expired");
+            self.shared.counters().count_expired();
+            if let Some(conn) = self.end_local_session(session) {
+                self.outputs.push_back(ReplicaOutput::Close { conn });
+            }
+        }
+    }
+
+    /// Removes a local session, and returns its connection if it has one.
+    fn end_local_session(&mut self, session: i64) -> Option<ConnId> {
+        self.clients.local.remove(session);
+        self.shared.set_local_session_count(self.clients.local.len());
+        self.shared.local_identities().remove(&session);
+        let Some(SessionOwner::Local { conn, .. }) = self.clients.owners.remove(session) else { return None };
+        self.clients.connections.remove(conn);
+        Some(conn)
+    }
+
+    /// Checks on the leader that `session` may write. For a local session, returns the error that an ephemeral create
+    /// gets.
+    ///
+    /// # Errors
+    /// `SESSIONEXPIRED` if the session has ended or is closing.
+    pub(super) fn check_write_session(&self, session: i64) -> Result<Option<ErrorCode>, ErrorCode> {
+        match self.clients.sessions.check(session) {
+            Ok(()) => Ok(None),
+            Err(SessionTouchError::Unknown) if self.clients.local.check(session).is_ok() => {
+                Ok(Some(ErrorCode::EphemeralOnLocalSession))
+            }
+            Err(SessionTouchError::Unknown) if self.may_be_local_to_a_learner(session) => {
+                Ok(Some(ErrorCode::SessionExpired))
+            }
+            Err(_) => Err(ErrorCode::SessionExpired),
+        }
+    }
+
+    fn may_be_local_to_a_learner(&self, session: i64) -> bool {
+        self.config.local_sessions_enabled
+            && (session >> 56) as u8 != self.config.server_id
+            && !self.leading.closed_sessions.ids.contains(&session)
+    }
+}
+
+/// Returns whether a request asks for an ephemeral znode. As in ZooKeeper, a multi does not count if it contains a
+/// read, or if invalid flags precede its first ephemeral create.
+fn creates_ephemeral(op: OpCode, body: &Bytes) -> bool {
+    let mode = match op {
+        OpCode::Create | OpCode::Create2 => decode_body::<CreateRequest>(&null_as_empty(body))
+            .ok()
+            .and_then(|create| CreateMode::from_flags(create.flags)),
+        OpCode::Multi => {
+            let Ok(MultiRequest { ops }) = decode_body::<MultiRequest>(body) else { return false };
+            if ops.iter().any(MultiOp::is_read) {
+                return false;
+            }
+            let mut modes = ops.iter().filter_map(create_flags).map(CreateMode::from_flags);
+            modes.find(|mode| mode.is_none_or(CreateMode::is_ephemeral)).flatten()
+        }
+        _ => None,
+    };
+    mode.is_some_and(CreateMode::is_ephemeral)
+}
+
+fn create_flags(op: &MultiOp) -> Option<i32> {
+    match op {
+        MultiOp::Create(_, create) => Some(create.flags),
+        MultiOp::CreateTtl(create) => Some(create.flags),
+        _ => None,
+    }
+}

@@ -1,0 +1,39 @@
+//! The ACL check of `enableEagerACLCheck`, which rejects a write on the member that receives it. The write then costs
+//! the ensemble no transaction.
+
+use bytes::Bytes;
+
+use crate::replica::read::ReadContext;
+use crate::replica::request::decode_body;
+use crate::state::auth;
+use crate::state::tree::DataTree;
+use crate::wire::proto::{CreateRequest, SetAclRequest};
+use crate::wire::{Acl, OpCode, Perms, path};
+
+/// Size in bytes up to which the ACL in a request is validated here. The leader decides about larger ones.
+const MAX_ACL_BYTES: usize = 64 << 10;
+
+/// Returns true if the ACLs in `tree` forbid a write. As in ZooKeeper, only single creates, deletes, `setData` and
+/// `setACL` are checked. A malformed request, an invalid ACL and a missing znode are left to the leader.
+pub(super) fn denies(tree: &DataTree, caller: ReadContext<'_>, op: OpCode, body: &Bytes) -> bool {
+    let needed = match op {
+        OpCode::Create | OpCode::Create2 => Perms::CREATE,
+        OpCode::Delete => Perms::DELETE,
+        OpCode::SetData => Perms::WRITE,
+        OpCode::SetAcl => Perms::ADMIN,
+        _ => return false,
+    };
+    // Each of these requests starts with its path.
+    let Ok(Some(target)) = decode_body::<Option<String>>(body) else { return false };
+    let checked = if matches!(op, OpCode::SetData | OpCode::SetAcl) { target.as_str() } else { path::parent(&target) };
+    let node = if target.starts_with('/') { tree.node(checked) } else { None };
+    if node.is_none_or(|node| auth::permits(caller.auth, node.acl(), caller.ids, needed)) {
+        return false;
+    }
+    let is_valid = |acl: &[Acl]| auth::normalise(caller.auth, acl, caller.ids, MAX_ACL_BYTES).is_ok();
+    match op {
+        OpCode::Delete | OpCode::SetData => true,
+        OpCode::SetAcl => decode_body::<SetAclRequest>(body).is_ok_and(|request| is_valid(&request.acl)),
+        _ => decode_body::<CreateRequest>(body).is_ok_and(|request| is_valid(&request.acl)),
+    }
+}

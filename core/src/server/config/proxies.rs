@@ -1,0 +1,26 @@
+//! The addresses that many clients share because they connect through a proxy.
+
+use std::net::IpAddr;
+
+/// `proxyAddresses`: each connection from one of these addresses has its own watch budget, instead of sharing the
+/// budget of its address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyAddresses {
+    /// Whether connections from this host count as proxied, which covers a sidecar proxy. On by default.
+    pub local: bool,
+    /// The addresses of further proxies.
+    pub listed: Vec<IpAddr>,
+}
+
+impl Default for ProxyAddresses {
+    fn default() -> Self {
+        ProxyAddresses { local: true, listed: Vec::new() }
+    }
+}
+
+impl ProxyAddresses {
+    /// Returns whether a connection from `remote` to this server's address `own` comes from a proxy.
+    pub(crate) fn contains(&self, remote: IpAddr, own: Option<IpAddr>) -> bool {
+        (self.local && (remote.is_loopback() || own == Some(remote))) || self.listed.contains(&remote)
+    }
+}

@@ -1,0 +1,264 @@
+//! Lets only the identity that opened a session resume it, where authentication is required.
+//!
+//! A client authenticates only after it has a connect response. It therefore gets a provisional response, and the
+//! replica sees the connect request only once the client has proved its identity. Until then the session, its timeout
+//! and its current connection are unaffected, and the handle's session id is 0.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+
+use super::{ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES};
+use crate::replica::pipeline::REQUEST_HEADER_BYTES;
+use crate::replica::session_identity::SessionIdentity;
+use crate::replica::{ReplicaRequest, accept_response};
+use crate::security::tls::ClientAuth;
+use crate::server::ServerContext;
+use crate::server::context::registry::OutgoingMessage;
+use crate::server::context::socket::ClientSocket;
+use crate::server::mailbox::LoopEvent;
+use crate::wire::jute::Decode;
+use crate::wire::proto::{ConnectRequest, ConnectResponse, RequestHeader};
+use crate::wire::{ErrorCode, Id, OpCode, frame};
+
+/// The first and the longest interval between checks whether this member has caught up.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The next step for a connect request.
+pub(crate) enum ResumeCheck {
+    /// Pass the request to the replica.
+    Proceed,
+    /// Send this provisional response, then call [`ClientConnection::establish`] with the request.
+    AwaitLogin(ConnectResponse),
+    /// Close the connection. Reporting an expiry would be wrong, because the session's ephemeral znodes still exist.
+    Refuse,
+}
+
+/// How a connection's identities relate to the identity of a session.
+#[derive(PartialEq, Eq)]
+enum IdentityMatch {
+    Proved,
+    /// A later login may still prove the identity.
+    Undecided,
+    Different,
+}
+
+/// If the identity record of the requested session may be missing only because this member lags, waits until the member
+/// has applied all committed transactions. Fails if the member stops serving, at the latest after `syncLimit`.
+pub(in crate::server::frontend) async fn catch_up_for_resume(
+    context: &ServerContext,
+    request: &ConnectRequest,
+) -> Result<(), ClosedBy> {
+    if !may_lack_record(context, request) {
+        return Ok(());
+    }
+    let asked_ms = context.clock.monotonic_ms();
+    // Only a probe from a later millisecond is known to follow the request.
+    tokio::time::sleep(MIN_POLL_INTERVAL).await;
+    context.events.send(LoopEvent::Probe).map_err(|_| ClosedBy::Server)?;
+    let mut interval = MIN_POLL_INTERVAL;
+    while !context.shared.has_caught_up_to(asked_ms) {
+        if matches!(context.mode(), None | Some("read-only")) {
+            return Err(ClosedBy::Server);
+        }
+        tokio::time::sleep(interval).await;
+        interval = (interval * 2).min(MAX_POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Returns whether `request` has the password of a session whose record only other members may have.
+fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
+    let (session, config) = (request.session_id, &context.config);
+    let requires_auth = !context.auth.enforced_schemes.is_empty()
+        || (context.tls.is_some() && config.tls.clients.client_auth == ClientAuth::Need);
+    requires_auth
+        && config.bind_session_identity
+        && !matches!(context.mode(), Some("standalone" | "read-only"))
+        && context.auth.session_passwords.accepts(session, request.password.as_deref().unwrap_or_default())
+        && SessionIdentity::recorded(&context.shared, session).is_none()
+}
+
+/// Decides how to handle the connect request of a client that has the identities `ids` so far.
+pub(crate) fn check_resume(context: &ServerContext, request: &ConnectRequest, ids: &[Id]) -> ResumeCheck {
+    let (session, passwords, config) = (request.session_id, &context.auth.session_passwords, &context.config);
+    // The replica rejects a wrong password or an ended session, without any effect.
+    if session == 0
+        || !context.shared.has_session(session)
+        || !passwords.accepts(session, request.password.as_deref().unwrap_or_default())
+    {
+        return ResumeCheck::Proceed;
+    }
+    match match_identity(context, session, ids) {
+        IdentityMatch::Proved => ResumeCheck::Proceed,
+        IdentityMatch::Different => {
+            tracing::warn!(
+                remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
+                session = format_args!("0x{session:x}"),
+                "refusing to resume session: it belongs to another certificate"
+            );
+            ResumeCheck::Refuse
+        }
+        IdentityMatch::Undecided => {
+            let is_serving = match context.mode() {
+                None | Some("read-only") => false,
+                Some("leader") => config.quorum.leader_serves,
+                Some(_) => true,
+            };
+            if !is_serving || request.last_zxid_seen > context.shared.tree().last_zxid() {
+                return ResumeCheck::Refuse;
+            }
+            let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
+                .map(|ms| i32::try_from(ms).unwrap_or(i32::MAX));
+            let timeout_ms = request.timeout_ms.clamp(min, max);
+            ResumeCheck::AwaitLogin(accept_response(passwords, session, timeout_ms, request.read_only))
+        }
+    }
+}
+
+/// Compares `ids` with the recorded identity of `session`. Without a record, any required authentication suffices.
+fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> IdentityMatch {
+    let recorded = SessionIdentity::recorded(&context.shared, session);
+    let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
+        return if context.auth.has_required_auth(ids) { IdentityMatch::Proved } else { IdentityMatch::Undecided };
+    };
+    // A certificate cannot be added later. Clients log in once with SASL, but may send several digest credentials.
+    if recorded.is_among(ids) {
+        IdentityMatch::Proved
+    } else if recorded.has_scheme("x509") || (recorded.has_scheme("sasl") && ids.iter().any(|id| id.scheme == "sasl")) {
+        IdentityMatch::Different
+    } else {
+        IdentityMatch::Undecided
+    }
+}
+
+/// Returns the identity that a session is bound to: the first one of an enforced scheme, or else that of a required
+/// client certificate.
+fn required_identity<'a>(context: &ServerContext, ids: &'a [Id]) -> Option<&'a Id> {
+    let enforced = &context.auth.enforced_schemes;
+    if enforced.is_empty() || enforced.iter().any(|scheme| scheme == "ip") {
+        ids.iter().find(|id| id.scheme == "x509" && context.config.tls.clients.client_auth == ClientAuth::Need)
+    } else {
+        ids.iter().find(|id| enforced.contains(&id.scheme))
+    }
+}
+
+impl ClientConnection {
+    /// Prepares the connection for [`ClientConnection::run`]. `deferred` is a connect request that has only had a
+    /// provisional response. The error gives the side that closed the connection.
+    pub(in crate::server::frontend) async fn establish(
+        &mut self,
+        stream: &mut ClientSocket,
+        deferred: Option<ConnectRequest>,
+    ) -> Result<(), ClosedBy> {
+        if let Some(request) = deferred {
+            let timeout = Duration::from_millis(self.host.context.config.sessionless_cnxn_timeout_ms.into());
+            let proved = tokio::time::timeout(timeout, Box::pin(self.await_identity(stream))).await;
+            proved.unwrap_or(Err(ClosedBy::Server))?;
+            // The reply to the last login is still unsent, so a client that waits for it has its session by then.
+            self.resume(request).await?;
+            self.host.end_iteration();
+            self.write_output(stream).await?;
+        }
+        self.record_identity();
+        Ok(())
+    }
+
+    /// Has the replica record the session's identity, if authentication is required. The replica checks for an
+    /// existing record, because the caller may hold the tree's read lock, which is not reentrant.
+    pub(super) fn record_identity(&self) {
+        let (context, conn, session) = (&self.host.context, self.host.conn, self.host.session);
+        let Some(id) = required_identity(context, &self.host.ids) else { return };
+        if !context.config.bind_session_identity || self.host.handle.session.load(Ordering::Relaxed) == 0 {
+            return;
+        }
+        let body = SessionIdentity::of(id).into_body();
+        let request = ReplicaRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
+        context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
+        // The send fails only if the server is stopping.
+        let _ =
+            context.events.send(LoopEvent::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
+    }
+
+    /// Serves only authentication requests, until the client has the session's identity.
+    async fn await_identity(&mut self, stream: &mut ClientSocket) -> Result<(), ClosedBy> {
+        loop {
+            while self.login.is_waiting() {
+                self.finish_login_step().await;
+            }
+            match match_identity(&self.host.context, self.host.session, &self.host.ids) {
+                IdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
+                IdentityMatch::Different => {
+                    self.log_refused_resume();
+                    return Err(ClosedBy::Server);
+                }
+                _ => {}
+            }
+            if self.pipeline.is_closing() {
+                self.write_output(stream).await?;
+                return Err(ClosedBy::Server);
+            }
+            let max_bytes = self.host.context.config.jute_maxbuffer.min(MAX_UNAUTHENTICATED_FRAME_BYTES);
+            let taken = frame::take(&mut self.host.input, max_bytes);
+            if let Some(frame) = taken.map_err(|_| ClosedBy::Server)? {
+                self.handle_login_request(frame);
+                continue;
+            }
+            if !self.pipeline.output().is_empty() {
+                // Writing may also read, so look at the input again.
+                self.write_output(stream).await?;
+                continue;
+            }
+            let ready = tokio::select! {
+                ready = stream.readable() => ready,
+                () = self.host.handle.closed() => return Err(ClosedBy::Server),
+            };
+            if ready.is_err() || !self.read_input(stream) {
+                return Err(ClosedBy::Client);
+            }
+        }
+    }
+
+    fn handle_login_request(&mut self, mut frame: Bytes) {
+        let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(&frame) else { return self.pipeline.close() };
+        frame.advance(REQUEST_HEADER_BYTES);
+        match OpCode::from_i32(op) {
+            Some(OpCode::Auth) => self.authenticate(xid, &frame),
+            Some(OpCode::Sasl) => self.handle_sasl(xid, &frame),
+            _ => {
+                self.log_refused_resume();
+                self.reply_with_code(xid, ErrorCode::SessionClosedRequireSaslAuth);
+                self.pipeline.close();
+            }
+        }
+    }
+
+    fn log_refused_resume(&self) {
+        self.host.context.metrics.auth_failed.add(1);
+        self.host.audit_login("session", &format!("0x{:x}", self.host.session), ErrorCode::AuthFailed);
+        tracing::warn!(
+            remote = %self.host.handle.remote,
+            session = format_args!("0x{:x}", self.host.session),
+            "refusing to resume session: the client did not authenticate as its owner"
+        );
+    }
+
+    /// Passes the connect request to the replica. If the session has ended meanwhile, the connection closes, and the
+    /// client learns of the expiry on its next attempt.
+    async fn resume(&mut self, request: ConnectRequest) -> Result<(), ClosedBy> {
+        let (context, handle) = (&self.host.context, &self.host.handle);
+        context.events.send(LoopEvent::Connect { conn: self.host.conn, request }).map_err(|_| ClosedBy::Server)?;
+        let message = tokio::select! {
+            message = handle.recv() => message,
+            () = handle.closed() => return Err(ClosedBy::Server),
+        };
+        if !matches!(message, OutgoingMessage::Connected(response) if response.timeout_ms > 0) {
+            return Err(ClosedBy::Server);
+        }
+        handle.session.store(self.host.session, Ordering::Relaxed);
+        context.registry.record_activity(handle, context.clock.monotonic_ms());
+        Ok(())
+    }
+}

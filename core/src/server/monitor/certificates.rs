@@ -1,0 +1,71 @@
+//! Exports the earliest expiry date of the server's certificates, and warns when it is near.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::security::tls::{CertificateExpiry, ClientAuth, ExpiryTracker, TlsConfig};
+use crate::server::{ServerConfig, ServerContext};
+
+/// Interval between checks for changed files.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const DAY_S: i64 = 24 * 60 * 60;
+/// How long before a certificate's expiry the warnings start, in seconds.
+const WARNING_PERIOD_S: i64 = 30 * DAY_S;
+
+/// Checks the certificates until the server stops. Returns at once if no port uses TLS.
+pub(crate) async fn watch_expiry(context: Arc<ServerContext>) {
+    let mut trackers: Vec<ExpiryTracker> = configs_in_use(&context.config).iter().map(ExpiryTracker::new).collect();
+    // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
+    let mut logged = Vec::new();
+    while !trackers.is_empty() {
+        let read = tokio::task::spawn_blocking(move || {
+            let expiries: Vec<CertificateExpiry> = trackers.iter_mut().filter_map(ExpiryTracker::earliest).collect();
+            (trackers, expiries)
+        });
+        let Ok((returned, expiries)) = read.await else { return };
+        trackers = returned;
+        if let Some(earliest) = expiries.iter().min() {
+            context.metrics.certificate_expiry_s.store(earliest.not_after_s.max(1) as u64, Ordering::Relaxed);
+        }
+        let now_s = context.clock.now().wall_ms / 1000;
+        let previous = std::mem::take(&mut logged);
+        for expiry in expiries.into_iter().filter(|expiry| expiry.not_after_s - now_s <= WARNING_PERIOD_S) {
+            let entry = ((expiry.not_after_s - now_s).div_euclid(DAY_S), expiry);
+            if !previous.contains(&entry) && !logged.contains(&entry) {
+                log(&entry.1, entry.0);
+            }
+            logged.push(entry);
+        }
+        if context.stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_none() {
+            return;
+        }
+    }
+}
+
+fn configs_in_use(config: &ServerConfig) -> Vec<TlsConfig> {
+    let (tls, admin) = (&config.tls, &config.admin);
+    let mut configs = Vec::new();
+    if tls.accepts_client_tls() {
+        configs.push(tls.clients.clone());
+    }
+    if config.is_distributed() && tls.accepts_quorum_tls() {
+        configs.push(tls.members.clone());
+    } else if admin.address.is_some() && (admin.force_https || admin.port_unification) {
+        let client_auth = if admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
+        configs.push(TlsConfig { client_auth, ..tls.members.clone() });
+    }
+    configs
+}
+
+fn log(expiry: &CertificateExpiry, days_left: i64) {
+    let CertificateExpiry { not_after_s, subject, store } = expiry;
+    let expires = Timestamp::from_second(*not_after_s).unwrap_or(Timestamp::MIN);
+    if days_left < 0 {
+        tracing::error!(?store, ?subject, %expires, "a TLS certificate has expired; replace it");
+    } else {
+        tracing::warn!(?store, ?subject, %expires, days_left, "a TLS certificate expires soon; replace it");
+    }
+}

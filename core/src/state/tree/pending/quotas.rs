@@ -1,0 +1,200 @@
+//! The limits and usage of quotas once all proposals are applied, which makes hard limits exact.
+//!
+//! This module mirrors the accounting that `tree::quota` does when a transaction is applied.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::{OverlayWriter, PendingTree};
+use crate::state::tree::quota::nearest_subject;
+use crate::state::tree::{DataTree, QuotaStatus};
+use crate::wire::Zxid;
+use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
+
+/// The quotas that pending proposals change. A *subject* is the path that a quota applies to.
+#[derive(Debug, Default)]
+pub(super) struct PendingQuotas {
+    /// Each subject's state after each pending change, oldest first. No queue is empty.
+    states: BTreeMap<Arc<str>, VecDeque<QuotaState>>,
+    /// The zxid and subject of each entry in `states`, in zxid order.
+    by_zxid: VecDeque<(Zxid, Arc<str>)>,
+    /// The number of entries that the write being validated has added.
+    new_states: usize,
+}
+
+/// The parsed contents of a quota's two znodes.
+#[derive(Debug, Clone)]
+struct QuotaState {
+    /// `None` if the limits znode does not exist.
+    limits: Option<Arc<Result<Quota, QuotaError>>>,
+    stats: QuotaStats,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum QuotaStats {
+    Missing,
+    /// A client has overwritten the stats znode with data that cannot be parsed.
+    Invalid,
+    Used {
+        znodes: i64,
+        bytes: i64,
+    },
+}
+
+impl QuotaStats {
+    fn parse(data: Option<&[u8]>) -> Self {
+        Quota::from_data(data).map_or(Self::Invalid, |used| Self::Used { znodes: used.count(), bytes: used.bytes() })
+    }
+}
+
+impl PendingQuotas {
+    pub(super) fn begin(&mut self) {
+        self.new_states = 0;
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        for _ in 0..std::mem::take(&mut self.new_states) {
+            if let Some((_, subject)) = self.by_zxid.pop_back() {
+                self.drop_state(&subject, VecDeque::pop_back);
+            }
+        }
+    }
+
+    pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, subject)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
+            self.drop_state(&subject, VecDeque::pop_front);
+        }
+    }
+
+    fn drop_state(&mut self, subject: &str, pop: impl FnOnce(&mut VecDeque<QuotaState>) -> Option<QuotaState>) {
+        let Some(states) = self.states.get_mut(subject) else { return };
+        pop(states);
+        if states.is_empty() {
+            self.states.remove(subject);
+        }
+    }
+
+    fn push(&mut self, zxid: Zxid, subject: &str, state: QuotaState) {
+        let subject: Arc<str> = subject.into();
+        self.states.entry(Arc::clone(&subject)).or_default().push_back(state);
+        self.by_zxid.push_back((zxid, subject));
+        self.new_states += 1;
+    }
+
+    fn newest(&self, subject: &str) -> Option<&QuotaState> {
+        self.states.get(subject)?.back()
+    }
+
+    fn state(&self, tree: &DataTree, subject: &str) -> QuotaState {
+        self.newest(subject).cloned().unwrap_or_else(|| {
+            let limits = tree.node(&QuotaNode::Limits.path(subject));
+            let stats = tree.node(&QuotaNode::Stats.path(subject));
+            QuotaState {
+                limits: limits.map(|node| Arc::new(Quota::from_data(node.data()))),
+                stats: stats.map_or(QuotaStats::Missing, |node| QuotaStats::parse(node.data())),
+            }
+        })
+    }
+
+    /// Returns `path` or its nearest ancestor that will have a quota.
+    fn nearest<'a>(&self, tree: &DataTree, path: &'a str) -> Option<&'a str> {
+        if self.states.is_empty() {
+            return tree.quotas.nearest(path);
+        }
+        nearest_subject(path, |at| {
+            self.newest(at).map_or_else(|| tree.quotas.contains(at), |state| state.limits.is_some())
+        })
+    }
+}
+
+impl PendingTree {
+    /// Returns the value of [`DataTree::quota`] once all proposals are applied.
+    ///
+    /// # Errors
+    /// [`QuotaError`] if the limits znode cannot be parsed.
+    pub fn quota(&self, tree: &DataTree, path: &str) -> Result<Option<QuotaStatus>, QuotaError> {
+        let Some(subject) = self.quotas.nearest(tree, path) else { return Ok(None) };
+        let state = self.quotas.state(tree, subject);
+        let Some(limits) = state.limits.map(Arc::unwrap_or_clone).transpose()? else { return Ok(None) };
+        let used = match state.stats {
+            QuotaStats::Used { znodes, bytes } => Some(Quota::used(znodes, bytes)),
+            QuotaStats::Missing | QuotaStats::Invalid => None,
+        };
+        Ok(Some(QuotaStatus { path: subject.to_owned(), limits, used }))
+    }
+}
+
+/// The `count_*` methods must be called after the overlay has been changed.
+impl OverlayWriter<'_> {
+    pub(super) fn count_created(&mut self, path: &str, data: Option<&[u8]>) {
+        if let Some((subject, kind)) = quota::subject(path) {
+            let mut state = self.pending.quotas.state(self.tree, subject);
+            match kind {
+                QuotaNode::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
+                QuotaNode::Stats => state.stats = self.recount(subject),
+            }
+            self.pending.quotas.push(self.zxid, subject, state);
+        }
+        self.add_usage(path, 1, data.map_or(0, <[u8]>::len) as i64);
+    }
+
+    /// `before` is the previous length of the znode's data, in bytes.
+    pub(super) fn count_data_change(&mut self, path: &str, before: usize, data: Option<&[u8]>) {
+        if let Some((subject, kind)) = quota::subject(path) {
+            let mut state = self.pending.quotas.state(self.tree, subject);
+            match kind {
+                QuotaNode::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
+                QuotaNode::Stats => state.stats = QuotaStats::parse(data),
+            }
+            self.pending.quotas.push(self.zxid, subject, state);
+        }
+        let after = data.map_or(0, <[u8]>::len);
+        if before != after {
+            self.add_usage(path, 0, after as i64 - before as i64);
+        }
+    }
+
+    pub(super) fn count_deleted(&mut self, path: &str, bytes: usize) {
+        if let Some((subject, kind)) = quota::subject(path) {
+            let mut state = self.pending.quotas.state(self.tree, subject);
+            match kind {
+                QuotaNode::Limits => state.limits = None,
+                QuotaNode::Stats => state.stats = QuotaStats::Missing,
+            }
+            self.pending.quotas.push(self.zxid, subject, state);
+        }
+        self.add_usage(path, -1, -(bytes as i64));
+    }
+
+    fn add_usage(&mut self, path: &str, more_znodes: i64, more_bytes: i64) {
+        let Some(subject) = self.pending.quotas.nearest(self.tree, path) else { return };
+        let mut state = self.pending.quotas.state(self.tree, subject);
+        state.stats = match state.stats {
+            QuotaStats::Missing => return,
+            QuotaStats::Invalid => self.recount(subject),
+            QuotaStats::Used { znodes, bytes } => {
+                QuotaStats::Used { znodes: znodes.saturating_add(more_znodes), bytes: bytes.saturating_add(more_bytes) }
+            }
+        };
+        self.pending.quotas.push(self.zxid, subject, state);
+    }
+
+    /// Returns the usage that the subtree at `subject` will have. Visits the subtree and the whole overlay.
+    fn recount(&self, subject: &str) -> QuotaStats {
+        let (mut znodes, mut bytes) = self.tree.subtree_usage(subject);
+        for (_, entry) in &self.pending.entries {
+            if !entry.path.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+                continue;
+            }
+            if let Some(applied) = self.tree.arena.find(&entry.path).and_then(|slot| self.tree.arena.get(slot)) {
+                znodes -= 1;
+                bytes -= applied.data_length().unwrap_or(0) as i64;
+            }
+            if let Some(node) = &entry.node {
+                znodes += 1;
+                bytes += node.state.data_length as i64;
+            }
+        }
+        QuotaStats::Used { znodes, bytes }
+    }
+}

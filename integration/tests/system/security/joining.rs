@@ -1,0 +1,98 @@
+//! Tests that only members and allowed observers may join an ensemble whose members must use TLS or SASL.
+
+use std::time::Duration;
+
+use menagerie_core::client::ReconfigBuilder;
+use menagerie_core::security::tls::{ReloadingConnector, TlsConfig};
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::jute::Encode;
+use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::certificates::CertificateAuthority;
+use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile};
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::wait;
+use rcgen::SanType;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::block_in_place;
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Regression test: any server with a certificate from the members' CA could join as an observer and copy all data.
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_observer_replicates_only_while_it_is_listed() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    observer_replicates_only_while_listed(three_with_tls(&authority)?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sasl_observer_replicates_only_while_it_is_listed() -> TestResult {
+    let jaas = JaasFile::new("bob", "bob-secret")?;
+    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&[
+        (JAAS_CONFIG_KEY, jaas.path()),
+        ("quorum.auth.enableSasl", "true"),
+        ("quorum.auth.learnerRequireSasl", "true"),
+        ("quorum.auth.serverRequireSasl", "true"),
+    ]);
+    observer_replicates_only_while_listed(builder).await
+}
+
+/// A client's certificate names the client's own address, which used to be enough to act as any member. The peer skips
+/// the election, so this tests the check on the quorum port.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let builder = three_with_tls(&authority)?.set("quorum.allowedObservers", "4:127.0.0.4");
+    let mut ensemble = block_in_place(|| builder.start())?;
+    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    let client = authority.sign("client", |_| {})?;
+    let observer = authority.sign("observer", |params| {
+        params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 4].into())];
+    })?;
+    for (certificate, server_id, is_answered) in
+        [(&client, 9, false), (&client, 4, false), (&observer, 9, false), (&observer, 4, true)]
+    {
+        let key_store = authority.write("peer.pem", &certificate.pem())?;
+        let connector = ReloadingConnector::new(&TlsConfig::trusting(authority.trust_store()?).identity(key_store))?;
+        let tcp = TcpStream::connect(("127.0.0.1", ensemble.member(leader).spec().quorum)).await?;
+        let mut stream = connector.connect(tcp, "localhost").await?;
+        let info = LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION, config_version: 0 };
+        stream.write_all(&ZabPacket::ObserverInfo { zxid: Zxid::ZERO, info }.to_bytes()).await?;
+        stream.flush().await?;
+        let answer = tokio::time::timeout(TIMEOUT, stream.read_u8()).await?;
+        assert_eq!(answer.is_ok(), is_answered, "server {server_id}: {}", ensemble.log_tails());
+    }
+    assert!(ensemble.member(leader).log().contains("claims to be server 4"), "{}", ensemble.log_tails());
+    Ok(())
+}
+
+fn three_with_tls(authority: &CertificateAuthority) -> TestResult<ProcessEnsembleBuilder> {
+    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?
+        .set("sslQuorum", "true")
+        .set("ssl.quorum.keyStore.location", &authority.key_store("member")?.display().to_string())
+        .set("ssl.quorum.trustStore.location", &authority.trust_store()?.display().to_string()))
+}
+
+/// Starts an unlisted observer, adds it with `reconfig` as the book describes, and removes it again.
+async fn observer_replicates_only_while_listed(builder: ProcessEnsembleBuilder) -> TestResult {
+    let mut ensemble = block_in_place(|| builder.dynamic().start())?;
+    let client = ensemble.connect().await?;
+    let joiner = ensemble.add(ServerSoftware::menagerie()?, MemberRole::Observer)?;
+    ensemble.member_mut(joiner).start()?;
+    let is_refused = |ensemble: &ProcessEnsemble| {
+        ensemble.member(1).log().contains("is not a member") && ensemble.member(joiner).health().is_none()
+    };
+    assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
+
+    let member = ensemble.member(joiner).spec().dynamic_value().parse()?;
+    client.reconfigure(&ReconfigBuilder::incremental().join(joiner, member)).await?;
+    block_in_place(|| ensemble.wait_until_serving(joiner))?;
+
+    client.reconfigure(&ReconfigBuilder::incremental().leave(joiner)).await?;
+    // A removed server may pause briefly in any case, so wait until it would have reconnected.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
+    Ok(())
+}

@@ -1,0 +1,233 @@
+//! Tests that only its owner can resume a session, and that a refused attempt does not disturb the owner.
+
+use std::fs;
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use menagerie_core::state::session::password;
+use menagerie_core::wire::jute::Decode;
+use menagerie_core::wire::proto::{AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, xid};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode, frame};
+use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
+use menagerie_integration::harness::ensemble::client::create_with_retry;
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::raw::{EmptyBody, RawConnection, connect_request, create_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::{LONG_SESSION, TestResult};
+
+const TIMEOUT_MS: i32 = 60_000;
+const LONG_SESSIONS: (&str, &str) = ("maxSessionTimeout", "60000");
+
+/// Asks to resume `session` on a new connection.
+fn resume(port: u16, session: i64, password: &[u8]) -> TestResult<(RawConnection, ConnectResponse)> {
+    let password = Some(Bytes::copy_from_slice(password));
+    let request = ConnectRequest { session_id: session, password, ..connect_request(TIMEOUT_MS) };
+    let mut connection = RawConnection::open(port)?;
+    connection.send_bytes(&frame::encode(&request))?;
+    let response = ConnectResponse::from_bytes(&connection.receive()?)?;
+    Ok((connection, response))
+}
+
+fn log_in(connection: &mut RawConnection, credentials: &'static str) -> TestResult {
+    let packet = AuthPacket { kind: 0, scheme: "digest".to_owned(), auth: Some(credentials.into()) };
+    assert_eq!(connection.request(xid::AUTH, OpCode::Auth, &packet)?.0.err, 0);
+    Ok(())
+}
+
+fn is_served(connection: &mut RawConnection) -> bool {
+    connection.request(xid::PING, OpCode::Ping, &EmptyBody).is_ok_and(|(header, _)| header.err == 0)
+}
+
+/// Regression test: an attempt to resume closed the session's connection before the password was checked.
+#[test]
+fn wrong_session_password_leaves_the_owner_connected() -> TestResult {
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let mut owner = RawConnection::open(server.port())?;
+    let session = owner.open_session(TIMEOUT_MS)?.session_id;
+    assert_eq!(resume(server.port(), session, &[1; 16])?.1.timeout_ms, 0);
+    assert!(is_served(&mut owner));
+    Ok(())
+}
+
+/// Regression test: a session's password could always be computed from its id.
+#[test]
+fn session_secret_can_be_introduced_and_removed_without_losing_sessions() -> TestResult {
+    let secret = tempfile::NamedTempFile::new()?;
+    fs::write(secret.path(), "an example secret for this test only\n")?;
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let config = fs::read_to_string(server.config_path())?;
+    let mut last = RawConnection::open(server.port())?.open_session(TIMEOUT_MS)?;
+    let session = last.session_id;
+    for mode in ["accept", "issue", "require", "issue", "accept"] {
+        server.stop()?;
+        let keys = format!("session.secretFile={}\nsession.secretMode={mode}\n", secret.path().display());
+        fs::write(server.config_path(), format!("{config}{keys}"))?;
+        server.start_again()?;
+        last = resume(server.port(), session, last.password.as_deref().unwrap_or_default())?.1;
+        assert_eq!(last.session_id, session, "{mode}");
+        let is_guessed = resume(server.port(), session, &password(session))?.1.timeout_ms > 0;
+        assert_eq!(is_guessed, mode != "require", "{mode}");
+    }
+    assert_eq!(last.password.as_deref(), Some(&password(session)[..]), "ZooKeeper can resume the session again");
+    Ok(())
+}
+
+/// Regression test: a peer with the session password took over the session before it had authenticated, or as any user.
+#[test]
+fn only_the_same_identity_resumes_a_session_on_any_member() -> TestResult {
+    let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    let first = ensemble.follower()?;
+    let ports: Vec<u16> = ensemble.members().iter().map(|member| member.spec().client).collect();
+    let mut owner = RawConnection::open(ensemble.member(first).spec().client)?;
+    let session = owner.open_session(TIMEOUT_MS)?.session_id;
+    log_in(&mut owner, "ann:secret")?;
+    assert_eq!(owner.request(1, OpCode::Create, &create_request("/first", ""))?.0.err, 0);
+    ensemble.wait_until_in_sync()?;
+    for port in &ports {
+        let (mut anonymous, _) = resume(*port, session, &password(session))?;
+        assert!(!is_served(&mut anonymous));
+        let (mut other, _) = resume(*port, session, &password(session))?;
+        log_in(&mut other, "bob:secret")?;
+        assert!(!is_served(&mut other), "another user resumed the session");
+    }
+    assert_eq!(owner.request(2, OpCode::Create, &create_request("/second", ""))?.0.err, 0);
+    for port in &ports {
+        let (mut same, _) = resume(*port, session, &password(session))?;
+        log_in(&mut same, "ann:secret")?;
+        assert_eq!(same.request(1, OpCode::Create, &create_request(&format!("/{port}"), ""))?.0.err, 0);
+    }
+    Ok(())
+}
+
+#[test]
+fn local_session_belongs_to_its_identity_before_and_after_its_upgrade() -> TestResult {
+    let settings = [
+        ("enforce.auth.enabled", "true"),
+        ("enforce.auth.schemes", "digest"),
+        ("localSessionsEnabled", "true"),
+        ("localSessionsUpgradingEnabled", "true"),
+    ];
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    let ports: Vec<u16> = ensemble.members().iter().map(|member| member.spec().client).collect();
+    for &own_port in &ports {
+        let mut first = RawConnection::open(own_port)?;
+        let session = first.open_session(TIMEOUT_MS)?.session_id;
+        let assert_refuses_another_user = |port: u16| -> TestResult {
+            let (mut other, _) = resume(port, session, &password(session))?;
+            log_in(&mut other, "bob:secret")?;
+            assert!(!is_served(&mut other), "another user resumed the session");
+            Ok(())
+        };
+        log_in(&mut first, "ann:secret")?;
+        assert_eq!(first.request(1, OpCode::Create, &create_request(&format!("/{own_port}"), ""))?.0.err, 0);
+        assert_refuses_another_user(own_port)?;
+        assert!(is_served(&mut first));
+
+        let (mut owner, _) = resume(own_port, session, &password(session))?;
+        log_in(&mut owner, "ann:secret")?;
+        let ephemeral = CreateRequest { flags: 1, ..create_request(&format!("/{own_port}/lock"), "") };
+        assert_eq!(owner.request(1, OpCode::Create, &ephemeral)?.0.err, 0);
+        ensemble.wait_until_in_sync()?;
+        for &port in &ports {
+            assert_refuses_another_user(port)?;
+        }
+        assert!(is_served(&mut owner));
+    }
+    Ok(())
+}
+
+/// Regression test: a session that was opened with a required certificate could be resumed on the plaintext port.
+#[tokio::test(flavor = "multi_thread")]
+async fn session_of_a_certificate_cannot_be_resumed_without_it() -> TestResult {
+    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let alice = secured.connect(secured.client_config("alice")?).await?;
+    alice.create("/hers", "", CreateMode::Persistent).await?;
+    let session = alice.session_id();
+    assert!(resume(secured.server.port(), session, &password(session)).is_err());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sasl_client_keeps_its_session_across_a_restart() -> TestResult {
+    let jaas = JaasFile::new("bob", "")?;
+    let settings =
+        [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true"), LONG_SESSIONS];
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let builder = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION);
+    let client = builder.sasl("ann", "ann-secret").connect().await?;
+    client.create("/held", "", CreateMode::Ephemeral).await?;
+    server.stop()?;
+    server.start_again()?;
+    create_with_retry(&client, "/after").await?;
+    assert_eq!(client.exists("/held").await?.map(|stat| stat.ephemeral_owner), Some(client.session_id()));
+    Ok(())
+}
+
+/// Regression test: a member that had not yet applied the creation of a session resumed it for any user.
+#[test]
+fn lagging_member_catches_up_before_it_resumes_a_session() -> TestResult {
+    let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    let (leader, lagging) = (ensemble.wait_for_leader()?, ensemble.follower()?);
+    let [leader_port, lagging_port] = [leader, lagging].map(|id| ensemble.member(id).spec().client);
+    let mut writer = RawConnection::with_session(leader_port, TIMEOUT_MS)?;
+    log_in(&mut writer, "ann:secret")?;
+    ensemble.member(lagging).pause()?;
+    for xid in 1..=4 {
+        let large = create_request(&format!("/{xid}"), vec![0_u8; 500_000]);
+        assert_eq!(writer.request(xid, OpCode::Create, &large)?.0.err, 0);
+    }
+    let mut owner = RawConnection::open(leader_port)?;
+    let session = owner.open_session(TIMEOUT_MS)?.session_id;
+    log_in(&mut owner, "ann:secret")?;
+    assert_eq!(owner.request(1, OpCode::Create, &create_request("/first", ""))?.0.err, 0);
+
+    let guessed = Some(Bytes::copy_from_slice(&password(session)));
+    let request = ConnectRequest { session_id: session, password: guessed, ..connect_request(TIMEOUT_MS) };
+    let mut other = RawConnection::open(lagging_port)?;
+    other.send_bytes(&frame::encode(&request))?;
+    ensemble.member(lagging).resume()?;
+    // After a long pause, the member closes the connection instead.
+    if other.receive().is_ok() {
+        log_in(&mut other, "bob:secret")?;
+        assert!(!is_served(&mut other), "another user resumed the session");
+    }
+    assert_eq!(owner.request(2, OpCode::Create, &create_request("/second", ""))?.0.err, 0);
+    Ok(())
+}
+
+#[test]
+fn every_member_reports_an_ended_session_as_expired() -> TestResult {
+    let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
+    let ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    for member in ensemble.members() {
+        assert_eq!(resume(member.spec().client, 7, &password(7))?.1.timeout_ms, 0);
+    }
+    Ok(())
+}
+
+/// Regression test: a client could create the records' parent with an open ACL, and then delete any record.
+#[test]
+fn client_cannot_create_the_parent_of_identity_records() -> TestResult {
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let mut client = RawConnection::with_session(server.port(), TIMEOUT_MS)?;
+    let (header, _) = client.request(1, OpCode::Create, &create_request("/zookeeper/sessions", ""))?;
+    assert_eq!(header.err, ErrorCode::NoAuth.code());
+    Ok(())
+}
+
+/// Regression test: tools that walk the whole tree failed with `NOAUTH` at `/zookeeper/sessions`.
+#[tokio::test(flavor = "multi_thread")]
+async fn identity_records_are_not_listed() -> TestResult {
+    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let alice = secured.connect(secured.client_config("alice")?).await?;
+    // The record precedes the session's first write.
+    alice.create("/hers", "", CreateMode::Persistent).await?;
+    let mut names = alice.get_children("/zookeeper").await?;
+    names.sort();
+    assert_eq!(names, ["config", "quota"]);
+    Ok(())
+}
