@@ -110,6 +110,7 @@ mod chapters {
         two_phase_commit = "src/recipes/two-phase-commit.md";
         migrations = "src/recipes/migrations.md";
         testing_your_app = "src/recipes/testing-your-app.md";
+        extensions = "src/reference/extensions.md";
         coming_from = "src/recipes/coming-from.md";
         failures = "src/operating/failures.md";
         authentication = "src/operating/authentication.md";

@@ -94,7 +94,9 @@ fn request_record(frame: &Bytes) {
     let body = reader.rest();
     let (_, Some(op)) = route(header.op) else { return };
     match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => round_trip::<CreateRequest>(&body),
+        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateIfNotExists => {
+            round_trip::<CreateRequest>(&body);
+        }
         OpCode::CreateTtl => round_trip::<CreateTtlRequest>(&body),
         OpCode::Delete | OpCode::Check => round_trip::<PathVersionRequest>(&body),
         OpCode::SetData => round_trip::<SetDataRequest>(&body),

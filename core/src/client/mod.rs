@@ -66,6 +66,7 @@ pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
 pub use ops::membership::ReconfigBuilder;
 pub use ops::multi::{MultiBuilder, MultiOutcome, MultiReadBuilder, MultiReadOutcome};
 pub use ops::options::{CreateOptions, Version};
+pub use ops::subtree::ChildStream;
 pub use ops::walk::{TreeWalk, VisitedNode};
 pub use state::{SessionCredentials, State, StateWatch};
 pub use status::SessionStatus;

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
+use super::extension_writes;
 use super::io::FatalError;
 use super::read::{self, ReadContext};
 use super::reply::{DeferredReply, ReplyBatch, event_frame, put_reply, sync_reply};
@@ -82,9 +83,16 @@ impl Replica {
             }
             // Send no more replies on a connection that is being closed.
             TxnOrigin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
-            TxnOrigin::Request { conn, xid, op } => {
+            TxnOrigin::Request { conn, xid, op, ref steps } => {
                 let sink = self.shared.sink();
-                encode_write_reply(self.replies.buffer_for(conn, sink), xid, zxid, op, &record.txn, outcome);
+                let out = self.replies.buffer_for(conn, sink);
+                match (steps, &record.txn, outcome) {
+                    (Some(steps), Txn::Multi(txns), TxnOutcome::Multi(outcomes)) => {
+                        let results = extension_writes::results(steps, txns, outcomes, multi_result);
+                        extension_writes::put_results(out, xid, zxid, op, results);
+                    }
+                    (_, txn, outcome) => encode_write_reply(out, xid, zxid, op, txn, outcome),
+                }
                 if closed {
                     self.replies.flush(sink, true);
                 }

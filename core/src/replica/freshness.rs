@@ -116,6 +116,7 @@ impl Replica {
     }
 
     pub(super) fn on_probe_answered(&mut self) {
+        self.update_extensions();
         let Some(sent_ms) = self.freshness.probes.pop_front() else { return };
         let round_trip_ms = self.now.monotonic_ms.saturating_sub(sent_ms);
         self.freshness.min_round_trip_ms = self.freshness.min_round_trip_ms.min(round_trip_ms);

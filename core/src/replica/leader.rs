@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::extension_writes::{ReplyStep, reply_steps};
 use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
 use super::sessions::DeferredRequest;
@@ -161,7 +162,7 @@ impl Replica {
         }
         // If the session is closing, its writes fail with `SESSIONEXPIRED` below.
         let _ = self.clients.sessions.touch(session, now.monotonic_ms);
-        let origin = TxnOrigin::Request { conn, xid, op };
+        let origin = |steps| TxnOrigin::Request { conn, xid, op, steps };
         match op {
             _ if is_read => self.reply_after_proposals(DeferredReply::Read(request)),
             OpCode::Sync => {
@@ -171,33 +172,45 @@ impl Replica {
                 self.leading.syncs.push_back((after, vec![DeferredReply::Ready { conn, xid, answer }]));
                 self.peer.handle(now.monotonic_ms, zab::ZabInput::AnswerSync { link: None });
             }
-            OpCode::CloseSession => self.close_session(session, xid, origin),
+            OpCode::CloseSession => self.close_session(session, xid, origin(None)),
             // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
             OpCode::Reconfig if decode_body::<ReconfigRequest>(&request.body).is_err() => {
                 let answer = Err(ErrorCode::MarshallingError);
                 self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
             }
             _ => {
-                let txn = self.prepare(now, &request);
-                self.propose(now, session, xid, txn, origin);
+                let (txn, steps) = self.prepare_with_steps(now, &request);
+                self.propose(now, session, xid, txn, origin(steps));
             }
         }
     }
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`].
     pub(super) fn prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Txn {
+        self.prepare_with_steps(now, request).0
+    }
+
+    /// Like [`Self::prepare`], but also returns the steps that build the reply if the write uses an extension.
+    fn prepare_with_steps(&mut self, now: Timestamp, request: &ReplicaRequest) -> (Txn, Option<Box<[ReplyStep]>>) {
+        let mut steps = None;
         self.leading.pending.begin();
         let size_before = self.limited_data_size();
-        let prepared = self.try_prepare(now, request).map(|txn| self.enforce_data_limit(now, size_before, txn));
+        let prepared =
+            self.try_prepare(now, request, &mut steps).map(|txn| self.enforce_data_limit(now, size_before, txn));
         let txn = prepared.unwrap_or_else(|code| {
             self.leading.pending.roll_back();
             Txn::Error { err: code.code() }
         });
         self.work.add(work::of_txn(&txn));
-        txn
+        (txn, steps)
     }
 
-    fn try_prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Result<Txn, ErrorCode> {
+    fn try_prepare(
+        &mut self,
+        now: Timestamp,
+        request: &ReplicaRequest,
+        steps: &mut Option<Box<[ReplyStep]>>,
+    ) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
         }
@@ -218,6 +231,7 @@ impl Replica {
             ephemeral_error,
             ids: &request.ids,
             acl_bytes_left: self.config.max_txn_bytes,
+            walk_budget: self.config.max_txn_bytes / 2,
             zxid: self.peer.next_zxid(),
             now,
         };
@@ -228,7 +242,10 @@ impl Replica {
             WriteRequest::SetAcl(set) => validator.set_acl(set),
             WriteRequest::Reap(node) => validator.reap(&node.path),
             WriteRequest::Reconfig(_) => validator.reconfig(&members),
-            WriteRequest::Multi(multi) => validator.multi(multi),
+            WriteRequest::Multi(multi) => {
+                *steps = reply_steps(&multi);
+                validator.multi(multi)
+            }
         }
     }
 

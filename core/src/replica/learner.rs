@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::extension_writes::reply_steps;
 use super::reply::DeferredReply;
 use super::request::{WriteRequest, decode_body};
 use super::{ConnId, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
@@ -91,20 +92,26 @@ impl Replica {
     /// A malformed request is rejected locally. A sync is forwarded in its place, so that the error reply stays in
     /// request order.
     pub(super) fn forward(&mut self, request: &ReplicaRequest) {
-        let plain = || (request.body.clone(), Vec::new());
-        let (body, create2) = match request.op {
+        let plain = || (request.body.clone(), Vec::new(), None);
+        let (body, create2, steps) = match request.op {
             OpCode::Sync => return self.forward_sync(request, decode_body(&request.body)),
             OpCode::CloseSession => plain(),
             op => match WriteRequest::decode(&self.config, op, &request.body) {
                 Err(code) => return self.forward_sync(request, Err(code)),
-                // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that treats
-                // them differently.
-                Ok(WriteRequest::Multi(multi)) => (multi.to_bytes(), create2_indexes(&multi)),
+                Ok(WriteRequest::Multi(multi)) => match reply_steps(&multi) {
+                    // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
+                    // treats them differently.
+                    None => (multi.to_bytes(), create2_indexes(&multi), None),
+                    // Only a Menagerie leader compares digests, and only it can validate an extension.
+                    Some(steps) if self.peer.compares_digests() => (request.body.clone(), Vec::new(), Some(steps)),
+                    Some(_) => return self.forward_sync(request, Err(ErrorCode::Unimplemented)),
+                },
                 Ok(_) => plain(),
             },
         };
         let ReplicaRequest { conn, session, xid, op, .. } = *request;
-        let forwarded = LearnerRequest::Write { cxid: xid, origin: TxnOrigin::Request { conn, xid, op }, create2 };
+        let origin = TxnOrigin::Request { conn, xid, op, steps };
+        let forwarded = LearnerRequest::Write { cxid: xid, origin, create2 };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }

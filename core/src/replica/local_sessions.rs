@@ -200,9 +200,11 @@ impl Replica {
 /// read, or if invalid flags precede its first ephemeral create.
 fn creates_ephemeral(op: OpCode, body: &Bytes) -> bool {
     let mode = match op {
-        OpCode::Create | OpCode::Create2 => decode_body::<CreateRequest>(&null_as_empty(body))
-            .ok()
-            .and_then(|create| CreateMode::from_flags(create.flags)),
+        OpCode::Create | OpCode::Create2 | OpCode::CreateIfNotExists => {
+            decode_body::<CreateRequest>(&null_as_empty(body))
+                .ok()
+                .and_then(|create| CreateMode::from_flags(create.flags))
+        }
         OpCode::Multi => {
             let Ok(MultiRequest { ops }) = decode_body::<MultiRequest>(body) else { return false };
             if ops.iter().any(MultiOp::is_read) {

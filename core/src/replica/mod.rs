@@ -21,6 +21,9 @@ mod backlog;
 mod commit;
 mod data_limit;
 mod digests;
+mod extension_reads;
+mod extension_state;
+mod extension_writes;
 mod freshness;
 mod io;
 mod leader;
@@ -50,6 +53,7 @@ use crate::wire::{OpCode, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
 use backlog::OutputBacklog;
 use digests::DigestCheck;
+use extension_writes::ReplyStep;
 use freshness::Freshness;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
@@ -94,6 +98,8 @@ pub struct ReplicaConfig {
     pub close_session_txn_enabled: bool,
     /// Whether TTL znodes can be created.
     pub extended_types_enabled: bool,
+    /// Whether the extensions are announced to ClickHouse (`keeperFeatureFlags`).
+    pub keeper_feature_flags: bool,
     /// Whether a write that exceeds a hard quota is rejected (`enforceQuota`). Otherwise it is only logged.
     pub enforce_quota: bool,
     /// The limit on the total size of all paths and data, in bytes (`dataSizeLimitInKb`). `None` means no limit.
@@ -142,6 +148,7 @@ impl ReplicaConfig {
             digest_enabled: true,
             close_session_txn_enabled: true,
             extended_types_enabled: false,
+            keeper_feature_flags: false,
             enforce_quota: false,
             max_data_bytes: None,
             reconfig_enabled: false,
@@ -166,8 +173,8 @@ impl ReplicaConfig {
 enum TxnOrigin {
     /// The transaction was started by the server itself, or by a client of another member. No reply is sent.
     Internal,
-    /// A request from a client of this member.
-    Request { conn: ConnId, xid: i32, op: OpCode },
+    /// A request from a client of this member. `steps` is set if it uses an extension.
+    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[ReplyStep]>> },
     /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
 }
@@ -236,6 +243,7 @@ impl Replica {
         let peer = ZabPeer::standalone(ServerId::from(config.server_id), last, now.monotonic_ms);
         let mut replica = Self::with_peer(peer, ZabRole::Leading { epoch: last.epoch() }, config, shared, now);
         replica.track_sessions();
+        replica.update_extensions();
         replica
     }
 
@@ -482,5 +490,11 @@ impl Replica {
         }
         self.learning.revalidating.remove_connection(conn);
         self.shared.watches().remove_watcher(conn);
+        self.shared.extensions().remove_connection(conn);
+    }
+
+    /// Offers the protocol extensions if no ZooKeeper server is in the ensemble, and withdraws the offer otherwise.
+    fn update_extensions(&self) {
+        self.shared.extensions().update(self.peer.has_only_menagerie_members(), self.config.keeper_feature_flags);
     }
 }

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 
+use super::extension_reads::{self, KeeperRead};
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
 use super::session_identity::{hidden_child, is_identity_record};
@@ -17,8 +18,8 @@ use crate::state::watch::{OneShotWatchKind, WatchLimitExceeded};
 use crate::wire::jute::{DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
-    AddWatchRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest,
+    AddWatchRequest, ChildrenPageRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest, MultiOp, MultiRequest,
+    MultiResponse, MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest,
 };
 use crate::wire::{Acl, AddWatchMode, ErrorCode, Id, OpCode, Perms, WatchEventType, WatcherKind, Zxid, frame};
 
@@ -131,7 +132,12 @@ fn read(
         OpCode::Exists => exists(shared, tree, caller, body, out),
         OpCode::GetData => {
             let (path, watch) = path_and_watch(body)?;
-            let node = readable_node(tree, caller, &path)?;
+            let node = match readable_node(tree, caller, &path) {
+                Err(ErrorCode::NoNode) => {
+                    return extension_reads::announce(shared.extensions(), caller.conn, &path, out);
+                }
+                found => found?,
+            };
             out.put_buffer(node.data());
             node.stat().encode(out);
             set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)
@@ -160,7 +166,13 @@ fn read(
             out.put_vector(&paths);
             Ok(())
         }
-        OpCode::MultiRead => multi_read(tree, caller, body, out),
+        OpCode::MultiRead => multi_read(shared, tree, caller, body, out),
+        OpCode::FilteredList => filtered_list(shared, tree, caller, body, out),
+        OpCode::GetChildrenPage => {
+            let request: ChildrenPageRequest = decode_body(body)?;
+            let node = readable_node(tree, caller, &request.path)?;
+            extension_reads::children_page(&node, &request, tree.seed(), caller.conn, out)
+        }
         OpCode::WhoAmI => {
             let info = |id: &Id| ClientInfo { auth_scheme: id.scheme.clone(), user: auth::user_name(id).to_owned() };
             let infos: Vec<ClientInfo> = caller.ids.iter().map(info).collect();
@@ -211,7 +223,36 @@ fn get_acl(tree: &DataTree, caller: ReadContext<'_>, body: &Bytes, out: &mut Byt
     Ok(())
 }
 
-fn multi_read(tree: &DataTree, caller: ReadContext<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
+fn filtered_list(
+    shared: &SharedReplicaState,
+    tree: &DataTree,
+    caller: ReadContext<'_>,
+    body: &Bytes,
+    out: &mut BytesMut,
+) -> Result<(), ErrorCode> {
+    let request = KeeperRead::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
+        .ok_or(ErrorCode::MarshallingError)?;
+    let node = readable_node(tree, caller, &request.path)?;
+    request.put_children(&node, out);
+    node.stat().encode(out);
+    set_watch(shared, caller, request.watch, OneShotWatchKind::Children, &request.path)
+}
+
+fn multi_read(
+    shared: &SharedReplicaState,
+    tree: &DataTree,
+    caller: ReadContext<'_>,
+    body: &Bytes,
+    out: &mut BytesMut,
+) -> Result<(), ErrorCode> {
+    if shared.extensions().is_keeper_client(caller.conn) {
+        return extension_reads::keeper_multi_read(
+            |path| readable_node(tree, caller, path),
+            MAX_MULTI_READ_BYTES,
+            body,
+            out,
+        );
+    }
     let request: MultiRequest = decode_body(body)?;
     if !request.ops.iter().all(MultiOp::is_read) {
         return Err(ErrorCode::MarshallingError);

@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use super::{ConnId, ReplicaConfig};
 use crate::wire::jute::Decode;
 use crate::wire::proto::{
-    CreateRequest, CreateTtlRequest, MultiRequest, PathRecord, PathVersionRequest, ReconfigRequest, SetAclRequest,
-    SetDataRequest,
+    CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest, ReconfigRequest,
+    SetAclRequest, SetDataRequest,
 };
 use crate::wire::{CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode};
 
@@ -59,6 +59,8 @@ pub fn route(op: i32) -> (RequestRoute, Option<OpCode>) {
         | OpCode::GetChildren2
         | OpCode::Ping
         | OpCode::MultiRead
+        | OpCode::FilteredList
+        | OpCode::GetChildrenPage
         | OpCode::SetWatches
         | OpCode::SetWatches2
         | OpCode::AddWatch
@@ -75,13 +77,18 @@ pub fn route(op: i32) -> (RequestRoute, Option<OpCode>) {
         | OpCode::SetData
         | OpCode::SetAcl
         | OpCode::Multi
+        | OpCode::CreateIfNotExists
+        | OpCode::RemoveRecursive
         | OpCode::Reconfig
         | OpCode::Sync
         | OpCode::CloseSession => RequestRoute::Replica,
         OpCode::Auth | OpCode::Sasl => RequestRoute::Auth,
-        OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
-            RequestRoute::Unknown
-        }
+        OpCode::Notification
+        | OpCode::Check
+        | OpCode::CheckNotExists
+        | OpCode::DeleteContainer
+        | OpCode::CreateSession
+        | OpCode::Error => RequestRoute::Unknown,
     };
     (route, Some(op))
 }
@@ -139,6 +146,8 @@ impl WriteRequest {
             }
             Ok(Self::Create { op, mode, request, ttl_ms })
         };
+        // An extension is validated and logged as a multi, even if it is sent alone.
+        let alone = |op: MultiOp| Self::Multi(MultiRequest { ops: vec![op] });
         match op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 create(decode_body(&null_as_empty(body))?, None)
@@ -151,6 +160,8 @@ impl WriteRequest {
             OpCode::SetData => decode_body(&null_as_empty(body)).map(Self::SetData),
             OpCode::SetAcl => decode_body(&null_as_empty(body)).map(Self::SetAcl),
             OpCode::Multi => decode_body(body).map(Self::Multi),
+            OpCode::CreateIfNotExists => decode_body(body).map(|request| alone(MultiOp::Create(op, request))),
+            OpCode::RemoveRecursive => decode_body(body).map(MultiOp::RemoveRecursive).map(alone),
             OpCode::Reconfig => decode_body(body).map(Self::Reconfig),
             OpCode::DeleteContainer => decode_body(body).map(Self::Reap),
             _ => Err(ErrorCode::Unimplemented),

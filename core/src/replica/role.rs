@@ -35,6 +35,7 @@ impl Replica {
             self.end_fuzzy_replay();
         }
         self.role = role;
+        self.update_extensions();
         match role {
             ZabRole::Looking => self.stop_serving(),
             ZabRole::Leading { .. } => self.start_leading(),

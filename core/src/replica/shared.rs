@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 
 use super::ConnId;
+use super::extension_state::ExtensionState;
 use crate::state::tree::{DataTree, Lineage, TreeChange};
 use crate::state::watch::WatchTable;
 use crate::wire::{Acl, WatchEventType, Zxid};
@@ -44,6 +45,7 @@ pub struct SharedReplicaState {
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     sink: Box<dyn EventSink>,
     counters: ReplicaCounters,
+    extensions: ExtensionState,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
     /// The monotonic time, in milliseconds, at which the latest answered probe was sent.
@@ -137,6 +139,7 @@ impl SharedReplicaState {
             local_identities: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
+            extensions: ExtensionState::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeStatus::Exact),
             fresh_until_ms: AtomicU64::new(u64::MAX),
@@ -250,6 +253,10 @@ impl SharedReplicaState {
 
     pub(super) fn tree_mut(&self) -> RwLockWriteGuard<'_, DataTree> {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn extensions(&self) -> &ExtensionState {
+        &self.extensions
     }
 
     pub(super) fn sink(&self) -> &dyn EventSink {

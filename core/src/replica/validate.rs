@@ -26,6 +26,9 @@ pub(super) struct WriteValidator<'a> {
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
     /// identities.
     pub(super) acl_bytes_left: usize,
+    /// Remaining budget for the subtrees that this transaction deletes, in bytes. It limits the transaction's size and
+    /// the time to collect the znodes.
+    pub(super) walk_budget: usize,
     pub(super) zxid: Zxid,
     pub(super) now: Timestamp,
 }
@@ -208,25 +211,30 @@ impl WriteValidator<'_> {
         self.pending.begin();
         let count = request.ops.len();
         let mut txns = Vec::with_capacity(count);
-        for op in request.ops {
+        for (index, op) in request.ops.into_iter().enumerate() {
             // Checked inside the loop, so that the failure of an earlier operation takes precedence.
             if is_missing_ttl(&op) {
                 self.pending.roll_back();
                 return Err(ErrorCode::MarshallingError);
             }
-            match self.multi_op(op) {
+            match self.multi_op(op, &mut txns) {
                 Ok(txn) => txns.push(txn),
                 Err(code) => {
                     self.pending.roll_back();
-                    return Ok(failed_multi(count, txns.len(), code));
+                    return Ok(failed_multi(count, index, code));
                 }
             }
         }
         Ok(Txn::Multi(txns))
     }
 
-    fn multi_op(&mut self, op: MultiOp) -> Result<Txn, ErrorCode> {
+    /// Returns the last transaction of `op`. Only a `removeRecursive` has earlier ones, which it appends to `txns`.
+    fn multi_op(&mut self, op: MultiOp, txns: &mut Vec<Txn>) -> Result<Txn, ErrorCode> {
         match op {
+            MultiOp::Create(OpCode::CreateIfNotExists, request) => {
+                let mode = create_mode(self.config, request.flags, None)?;
+                self.create_if_not_exists(mode, request)
+            }
             MultiOp::Create(code, request) => {
                 let mode = create_mode(self.config, request.flags, None)?;
                 self.create(effective_create_op(code, request.flags), mode, request, None)
@@ -242,6 +250,8 @@ impl WriteValidator<'_> {
             MultiOp::Delete(request) => self.delete(&request),
             MultiOp::SetData(request) => self.set_data(request),
             MultiOp::Check(request) => self.check(request),
+            MultiOp::CheckNotExists(request) => self.check_not_exists(request),
+            MultiOp::RemoveRecursive(request) => self.remove_recursive(request, txns),
             MultiOp::GetData(_) | MultiOp::GetChildren(_) => Err(ErrorCode::MarshallingError),
         }
     }

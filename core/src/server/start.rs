@@ -338,8 +338,10 @@ fn make_replica(
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 
-/// With `reconfigEnabled`, configures Zab to read membership changes from the log and from the recovered tree.
+/// Completes the Zab settings. With `reconfigEnabled`, Zab reads membership changes from the log and from the recovered
+/// tree.
 fn ensemble_settings(mut zab: zab::ZabConfig, config: &ServerConfig, shared: &SharedReplicaState) -> zab::ZabConfig {
+    zab.reports_member_software = true;
     if config.reconfig_enabled {
         zab.parse_reconfig = Some(replica::decode_reconfig);
         zab.next_ensemble = stored_membership(&shared.tree()).filter(|stored| stored.version > zab.ensemble.version);
@@ -404,6 +406,7 @@ fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
         digest_enabled: config.digest_enabled,
         close_session_txn_enabled: config.close_session_txn_enabled,
         extended_types_enabled: config.extended_types_enabled,
+        keeper_feature_flags: config.keeper_feature_flags,
         enforce_quota: config.enforce_quota,
         max_data_bytes: config.data_size_limit_kb.map(|kb| kb.saturating_mul(1024)),
         reconfig_enabled: config.reconfig_enabled,

@@ -88,6 +88,16 @@ op_codes! {
     AddWatch = 106;
     /// Lists the connection's identities.
     WhoAmI = 107;
+    /// Lists all, the persistent or the ephemeral children of a znode. An extension from ClickHouse Keeper.
+    FilteredList = 500;
+    /// Checks that a znode does not exist. Valid only inside a multi. An extension from ClickHouse Keeper.
+    CheckNotExists = 501;
+    /// Creates a znode unless it exists. An extension from ClickHouse Keeper.
+    CreateIfNotExists = 502;
+    /// Deletes a subtree atomically. An extension from ClickHouse Keeper.
+    RemoveRecursive = 503;
+    /// Lists one page of a znode's children. An extension of Menagerie.
+    GetChildrenPage = 6001;
     /// Opens a session. Internal to servers.
     CreateSession = -10;
     /// Closes the session.

@@ -56,6 +56,8 @@ pub struct ZabConfig {
     pub max_diff_syncs: usize,
     /// Whether the members compare their trees. If so, the caller must answer [`super::ZabOutput::DigestRequested`].
     pub compares_digests: bool,
+    /// Whether a leader's answer to a probe says if all connected members are Menagerie servers.
+    pub reports_member_software: bool,
     /// The last value of [`super::ZabOutput::UnconfirmedCopy`] before this start.
     pub is_unconfirmed_copy: bool,
 }
@@ -82,6 +84,7 @@ impl ZabConfig {
             max_snapshot_syncs: 10,
             max_diff_syncs: 100,
             compares_digests: false,
+            reports_member_software: false,
             is_unconfirmed_copy: false,
         }
     }

@@ -238,6 +238,16 @@ impl ZabPeer {
         }
     }
 
+    /// Returns whether the leader and all members connected to it are known to be Menagerie servers. A learner knows
+    /// this as of its last probe.
+    pub fn has_only_menagerie_members(&self) -> bool {
+        match &self.state {
+            RoleState::Looking => false,
+            RoleState::Leading(leader) => leader.has_only_menagerie_learners(),
+            RoleState::Learning(learner) => learner.has_only_menagerie_members,
+        }
+    }
+
     /// Returns the time at which the last election ended, in milliseconds.
     pub fn role_started_ms(&self) -> u64 {
         self.role_started_ms

@@ -5,5 +5,6 @@ pub(crate) mod membership;
 pub(crate) mod multi;
 pub(crate) mod options;
 pub(crate) mod reads;
+pub(crate) mod subtree;
 pub(crate) mod walk;
 pub(crate) mod writes;

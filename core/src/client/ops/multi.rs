@@ -213,7 +213,8 @@ fn opcode_and_path(operation: MultiOp) -> (OpCode, String) {
     let path = match operation {
         MultiOp::Create(_, request) => request.path,
         MultiOp::CreateTtl(request) => request.path,
-        MultiOp::Delete(request) | MultiOp::Check(request) => request.path,
+        MultiOp::Delete(request) | MultiOp::Check(request) | MultiOp::CheckNotExists(request) => request.path,
+        MultiOp::RemoveRecursive(request) => request.path,
         MultiOp::SetData(request) => request.path,
         MultiOp::GetData(request) | MultiOp::GetChildren(request) => request.path,
     };

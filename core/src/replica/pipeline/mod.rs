@@ -321,7 +321,10 @@ impl<T> RequestPipeline<T> {
             self.is_closing = true;
             return;
         }
-        self.has_walked_subtree |= matches!(op, OpCode::GetAllChildrenNumber | OpCode::GetEphemerals);
+        self.has_walked_subtree |=
+            matches!(op, OpCode::GetAllChildrenNumber | OpCode::GetEphemerals | OpCode::FilteredList);
+        // Keeper's `multiRead` can contain a `filteredList`, whose reply may be much smaller than its cost.
+        self.has_walked_subtree |= op == OpCode::MultiRead && shared.extensions().is_keeper_client(host.caller().conn);
         host.on_read(xid, op, tree.last_zxid(), self.output.get(start..).unwrap_or_default(), tag);
     }
 

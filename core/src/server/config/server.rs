@@ -120,6 +120,8 @@ pub struct ServerConfig {
     pub serialize_last_zxid: bool,
     /// `extendedTypesEnabled`: allow TTL znodes.
     pub extended_types_enabled: bool,
+    /// `keeperFeatureFlags`: announce the operations of ClickHouse Keeper in `/keeper/feature_flags`.
+    pub keeper_feature_flags: bool,
     /// `enforceQuota`: reject writes that exceed a hard quota. If off, violations are only logged.
     pub enforce_quota: bool,
     /// `znode.container.checkIntervalMs`, in milliseconds: the interval between scans for empty containers and expired
@@ -205,6 +207,7 @@ impl Default for ServerConfig {
             close_session_txn_enabled: true,
             serialize_last_zxid: false,
             extended_types_enabled: false,
+            keeper_feature_flags: false,
             enforce_quota: false,
             container_check_interval_ms: 60_000,
             container_max_per_minute: 10_000,

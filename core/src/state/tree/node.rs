@@ -233,6 +233,12 @@ impl<'a> NodeRef<'a> {
         slots.iter().map(|slot| arena.get(*slot).map_or("", |child| arena.name(child)))
     }
 
+    /// Returns the children's types, in the order of [`NodeRef::children`].
+    pub fn child_kinds(&self) -> impl Iterator<Item = NodeKind> + use<'a> {
+        let arena = &self.tree.arena;
+        self.node.children().iter().map(|slot| arena.get(*slot).map_or(NodeKind::Persistent, StoredNode::kind))
+    }
+
     /// Returns the number of children.
     pub fn child_count(&self) -> usize {
         self.node.children().len()

@@ -2,6 +2,7 @@
 
 mod acl;
 mod connect;
+mod extension;
 mod header;
 mod multi;
 mod watch;
@@ -9,6 +10,9 @@ mod znode;
 
 pub use acl::{AuthPacket, ClientInfo, GetAclResponse, SaslToken, SetAclRequest, WhoAmIResponse};
 pub use connect::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
+pub use extension::{
+    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, KEEPER_FEATURE_FLAGS_PATH, RemoveRecursiveRequest,
+};
 pub use header::{ReplyHeader, RequestHeader, xid};
 pub use multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
 pub use watch::{AddWatchRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent, WatchesRequest};

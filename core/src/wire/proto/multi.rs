@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersionRequest, SetDataRequest};
+use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersionRequest, RemoveRecursiveRequest, SetDataRequest};
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{OpCode, Stat};
 
@@ -24,9 +24,9 @@ const END_HEADER: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
 /// One operation in a `multi` or `multiRead` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MultiOp {
-    /// A `create`, `create2` or `createContainer` operation.
+    /// A `create`, `create2`, `createContainer` or `createIfNotExists` operation.
     Create(
-        /// The opcode, which selects one of the three operations.
+        /// The opcode, which selects one of the four operations.
         OpCode,
         /// The path, data, ACL and mode of the new znode.
         CreateRequest,
@@ -51,6 +51,16 @@ pub enum MultiOp {
         /// The path and expected version of the znode to check.
         PathVersionRequest,
     ),
+    /// A `checkNotExists` operation.
+    CheckNotExists(
+        /// The path of the znode, and the version that it must not have.
+        PathVersionRequest,
+    ),
+    /// A `removeRecursive` operation.
+    RemoveRecursive(
+        /// The root and maximum size of the subtree to delete.
+        RemoveRecursiveRequest,
+    ),
     /// A `getData` operation. Its watch flag is ignored.
     GetData(
         /// The path of the znode to read.
@@ -72,6 +82,8 @@ impl MultiOp {
             MultiOp::Delete(_) => OpCode::Delete,
             MultiOp::SetData(_) => OpCode::SetData,
             MultiOp::Check(_) => OpCode::Check,
+            MultiOp::CheckNotExists(_) => OpCode::CheckNotExists,
+            MultiOp::RemoveRecursive(_) => OpCode::RemoveRecursive,
             MultiOp::GetData(_) => OpCode::GetData,
             MultiOp::GetChildren(_) => OpCode::GetChildren,
         }
@@ -98,7 +110,10 @@ impl Encode for MultiRequest {
             match op {
                 MultiOp::Create(_, request) => request.encode(out),
                 MultiOp::CreateTtl(request) => request.encode(out),
-                MultiOp::Delete(request) | MultiOp::Check(request) => request.encode(out),
+                MultiOp::Delete(request) | MultiOp::Check(request) | MultiOp::CheckNotExists(request) => {
+                    request.encode(out);
+                }
+                MultiOp::RemoveRecursive(request) => request.encode(out),
                 MultiOp::SetData(request) => request.encode(out),
                 MultiOp::GetData(request) | MultiOp::GetChildren(request) => request.encode(out),
             }
@@ -122,13 +137,15 @@ impl Decode for MultiRequest {
 
 fn decode_op(code: i32, reader: &mut JuteReader<'_>) -> Result<MultiOp, DecodeError> {
     Ok(match OpCode::from_i32(code) {
-        Some(op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer)) => {
+        Some(op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateIfNotExists)) => {
             MultiOp::Create(op, CreateRequest::decode(reader)?)
         }
         Some(OpCode::CreateTtl) => MultiOp::CreateTtl(CreateTtlRequest::decode(reader)?),
         Some(OpCode::Delete) => MultiOp::Delete(PathVersionRequest::decode(reader)?),
         Some(OpCode::SetData) => MultiOp::SetData(SetDataRequest::decode(reader)?),
         Some(OpCode::Check) => MultiOp::Check(PathVersionRequest::decode(reader)?),
+        Some(OpCode::CheckNotExists) => MultiOp::CheckNotExists(PathVersionRequest::decode(reader)?),
+        Some(OpCode::RemoveRecursive) => MultiOp::RemoveRecursive(RemoveRecursiveRequest::decode(reader)?),
         Some(OpCode::GetData) => MultiOp::GetData(PathRequest::decode(reader)?),
         Some(OpCode::GetChildren) => MultiOp::GetChildren(PathRequest::decode(reader)?),
         _ => {

@@ -157,4 +157,11 @@ impl Leader {
         }
         learner_stats
     }
+
+    /// Returns whether every identified learner compares digests, which a ZooKeeper server never does.
+    pub(in crate::zab) fn has_only_menagerie_learners(&self) -> bool {
+        self.learners
+            .values()
+            .all(|learner| learner.compares_digests || learner.stage == LearnerHandlerStage::Unidentified)
+    }
 }

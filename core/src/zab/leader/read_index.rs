@@ -152,7 +152,11 @@ impl Leader {
                 self.reads.local_syncs.push_back(read.last_proposed);
                 self.complete_local_syncs(core);
             }
-            ReadRequest::Probe(Some(link)) => self.session_revalidated(core, link, PROBE_SESSION, false),
+            ReadRequest::Probe(Some(link)) => {
+                // A ZooKeeper leader always answers `false`, because no session has this id.
+                let valid = core.config.reports_member_software && self.has_only_menagerie_learners();
+                self.session_revalidated(core, link, PROBE_SESSION, valid);
+            }
             ReadRequest::Probe(None) => core.emit(ZabOutput::ProbeAnswered),
         }
     }

@@ -12,7 +12,10 @@ impl Learner {
     pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
             ZabPacket::Ping { zxid, .. } => self.reply_to_ping(core, zxid),
-            ZabPacket::Revalidated { session: PROBE_SESSION, .. } => core.emit(ZabOutput::ProbeAnswered),
+            ZabPacket::Revalidated { session: PROBE_SESSION, valid } => {
+                self.has_only_menagerie_members = valid;
+                core.emit(ZabOutput::ProbeAnswered);
+            }
             ZabPacket::Revalidated { session, valid } => core.emit(ZabOutput::SessionRevalidated { session, valid }),
             ZabPacket::Sync => core.emit(ZabOutput::Synced),
             ZabPacket::Digest { zxid, message } if self.compares_digests => self.on_digest_message(core, zxid, message),

@@ -97,6 +97,8 @@ pub(super) struct Learner {
     pub(super) designated: Option<ServerId>,
     /// Whether the leader has agreed to exchange DIGEST packets.
     pub(super) compares_digests: bool,
+    /// Whether the leader's last answer to a probe said that all connected members are Menagerie servers.
+    pub(super) has_only_menagerie_members: bool,
     transfer: HistoryTransfer,
 }
 
@@ -135,6 +137,7 @@ impl Learner {
             snapshot_members: None,
             designated: None,
             compares_digests: false,
+            has_only_menagerie_members: false,
             transfer: HistoryTransfer::None,
         }
     }

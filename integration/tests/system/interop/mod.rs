@@ -10,6 +10,7 @@ mod differential;
 mod differential_mutations;
 mod differential_random;
 mod exact_quotas;
+mod extensions;
 mod four_letter_words;
 mod frameworks;
 mod handover;

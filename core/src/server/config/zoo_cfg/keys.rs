@@ -105,6 +105,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no(true))),
     ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWhitelist::parse(v.0)))),
     ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no(false))),
+    ("keeperFeatureFlags", |d, v| put(&mut d.config.keeper_feature_flags, v.boolean())),
     ("extendedTypesEnabled", |d, v| put(&mut d.config.extended_types_enabled, v.boolean())),
     ("enforceQuota", |d, v| put(&mut d.config.enforce_quota, v.boolean())),
     ("closeSessionTxn.enabled", |d, v| put(&mut d.config.close_session_txn_enabled, v.boolean())),

@@ -123,6 +123,7 @@ fn every_key_sets_its_own_field() {
         ("4lw.commands.whitelist=stat, ruok", |c| c.four_letter_words = FourLetterWhitelist::parse("stat,ruok")),
         ("skipACL=yes", |c| c.auth.skip_acl = true),
         ("extendedTypesEnabled=true", |c| c.extended_types_enabled = true),
+        ("keeperFeatureFlags=true", |c| c.keeper_feature_flags = true),
         ("enforceQuota=true", |c| c.enforce_quota = true),
         ("closeSessionTxn.enabled=false", |c| c.close_session_txn_enabled = false),
         ("serializeLastProcessedZxid.enabled=true", |c| c.serialize_last_zxid = true),

@@ -39,6 +39,8 @@ impl AuditedRequest {
                 created(&request.path, request.flags)
             }
             OpCode::Delete => AuditedChange::new("delete", &decode_path(body)?),
+            OpCode::CreateIfNotExists => created_if_missing(&CreateRequest::from_bytes(body).ok()?),
+            OpCode::RemoveRecursive => AuditedChange::new("removeRecursive", &decode_path(body)?),
             OpCode::SetData => AuditedChange::new("setData", &decode_path(body)?),
             OpCode::SetAcl => {
                 let request = SetAclRequest::from_bytes(body).ok()?;
@@ -142,16 +144,22 @@ impl AuditedChange {
 
 fn change_of(op: &MultiOp) -> Option<AuditedChange> {
     Some(match op {
+        MultiOp::Create(OpCode::CreateIfNotExists, request) => created_if_missing(request),
         MultiOp::Create(_, request) => created(&request.path, request.flags),
         MultiOp::CreateTtl(request) => created(&request.path, request.flags),
         MultiOp::Delete(request) => AuditedChange::new("delete", &request.path),
         MultiOp::SetData(request) => AuditedChange::new("setData", &request.path),
-        MultiOp::Check(_) | MultiOp::GetData(_) | MultiOp::GetChildren(_) => return None,
+        MultiOp::RemoveRecursive(request) => AuditedChange::new("removeRecursive", &request.path),
+        MultiOp::Check(_) | MultiOp::CheckNotExists(_) | MultiOp::GetData(_) | MultiOp::GetChildren(_) => return None,
     })
 }
 
 fn created(path: &str, flags: i32) -> AuditedChange {
     AuditedChange { kind: kind(flags), ..AuditedChange::new("create", path) }
+}
+
+fn created_if_missing(request: &CreateRequest) -> AuditedChange {
+    AuditedChange { operation: "createIfNotExists", ..created(&request.path, request.flags) }
 }
 
 /// Returns the name that ZooKeeper's audit log uses for a create mode.

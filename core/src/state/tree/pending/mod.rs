@@ -139,6 +139,40 @@ impl PendingTree {
         }
     }
 
+    /// Returns the paths of the children that `parent` will have, in unspecified order. `parent` must not be the root.
+    ///
+    /// Each applied child and each pending one costs its path's length plus `overhead`. If there are pending ones, each
+    /// change in the overlay also costs 1. The cost is taken from `budget`; returns `None` if that is too small.
+    pub fn child_paths(
+        &self,
+        tree: &DataTree,
+        parent: &str,
+        overhead: usize,
+        budget: &mut usize,
+    ) -> Option<Vec<String>> {
+        let mut paths = Vec::new();
+        for name in tree.node(parent).into_iter().flat_map(|node| node.children()) {
+            let child = path::join(parent, name);
+            *budget = budget.checked_sub(child.len() + overhead)?;
+            if self.node(tree, &child).is_some() {
+                paths.push(child);
+            }
+        }
+        if paths.len() < self.node(tree, parent).map_or(0, |node| node.children as usize) {
+            *budget = budget.checked_sub(self.by_zxid.len())?;
+            // Unlike the slab, the queue has no vacant slots. An entry's newest record is its only one with its zxid.
+            let entries =
+                self.by_zxid.iter().filter_map(|(zxid, key)| self.entries.get(*key).filter(|it| it.zxid == *zxid));
+            for entry in entries.filter(|entry| entry.node.is_some() && path::parent(&entry.path) == parent) {
+                if tree.node(&entry.path).is_none() {
+                    *budget = budget.checked_sub(entry.path.len() + overhead)?;
+                    paths.push(entry.path.to_string());
+                }
+            }
+        }
+        Some(paths)
+    }
+
     /// Starts a new write, whose changes can be rolled back.
     pub fn begin(&mut self) {
         self.undo.clear();

@@ -1,0 +1,202 @@
+//! Paged listing and recursive delete. Both use Menagerie's extensions if the server offers them, and standard
+//! operations otherwise.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use crate::client::call::missing_is_none;
+use crate::client::error::ErrorCause;
+use crate::client::{Call, Client, Error, Version};
+use crate::wire::proto::{
+    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, PathRequest, RemoveRecursiveRequest,
+};
+use crate::wire::{ErrorCode, OpCode};
+
+/// Number of names to request per page.
+const PAGE_NAMES: i32 = 1_000;
+/// Number of attempts to delete a subtree with standard operations while other clients change it.
+const MAX_DELETE_ATTEMPTS: usize = 5;
+/// Bytes that a delete adds to a multi request besides its path: a header, a length prefix and a version.
+const DELETE_OVERHEAD_BYTES: usize = 17;
+/// Bytes of a multi request besides its operations: the request header and the terminating header.
+const MULTI_OVERHEAD_BYTES: usize = 17;
+
+/// The number of the connection that was last probed, and whether its server offers the extensions.
+#[derive(Default)]
+struct ExtensionSupport(Mutex<Option<(u64, bool)>>);
+
+type PageFuture = Pin<Box<dyn Future<Output = Result<ChildrenPageResponse, Error>> + Send>>;
+
+/// The names of a znode's children, in no particular order. See [`Client::children`].
+///
+/// It implements `Stream`, and [`ChildStream::next`] works without importing a trait.
+///
+/// The listing is not a snapshot. A child that exists from start to end is yielded at least once. A name can be
+/// repeated if a child that was not yet listed is deleted, or if the client reconnects, which restarts the listing. A
+/// child that is created or deleted meanwhile may or may not be yielded.
+#[must_use = "nothing is sent before the first `next`"]
+pub struct ChildStream {
+    client: Client,
+    path: String,
+    names: std::vec::IntoIter<String>,
+    /// The cursor of the next page, or `None` after the last page.
+    cursor: Option<i64>,
+    page: Option<PageFuture>,
+}
+
+impl Client {
+    /// Returns the names of the znode's children as a stream, which holds one page of up to 1,000 names at a time.
+    ///
+    /// ZooKeeper has no paging, so there the stream fetches all names with one [`Client::get_children`].
+    pub fn children(&self, path: &str) -> ChildStream {
+        let names = Vec::new().into_iter();
+        ChildStream { client: self.clone(), path: path.to_owned(), names, cursor: Some(0), page: None }
+    }
+
+    /// Deletes a znode and all its descendants in one transaction. Succeeds if the znode does not exist.
+    ///
+    /// On ZooKeeper, this walks the subtree and sends one multi, which also needs read permission. It makes up to five
+    /// attempts if the subtree changes in between.
+    ///
+    /// # Errors
+    /// Fails with NOTEMPTY if the subtree is too large for one transaction, and with NOAUTH if one of the deletes is
+    /// not permitted. On ZooKeeper, fails with NOTEMPTY or NONODE if the subtree keeps changing. Nothing is deleted in
+    /// these cases.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, either the whole subtree is deleted or none of it.
+    pub async fn delete_recursive(&self, path: &str) -> Result<(), Error> {
+        let server_path = match self.server_path::<()>(OpCode::RemoveRecursive, path) {
+            Ok(server_path) => server_path,
+            Err(failed) => return failed.await,
+        };
+        if self.has_extensions().await? {
+            let record = RemoveRecursiveRequest { path: server_path, limit: i32::MAX };
+            let call: Call<()> = self.write(OpCode::RemoveRecursive, path, record, |meta, result| {
+                result.map(|_| ()).map_err(|cause| meta.error(cause))
+            });
+            let result = call.await;
+            if !result.as_ref().is_err_and(is_unimplemented) {
+                return result;
+            }
+        }
+        for _ in 1..MAX_DELETE_ATTEMPTS {
+            match self.delete_with_multi(path).await {
+                Err(error) if matches!(error.multi_failure(), Some((_, ErrorCode::NoNode | ErrorCode::NotEmpty))) => {}
+                result => return result,
+            }
+        }
+        self.delete_with_multi(path).await
+    }
+
+    async fn delete_with_multi(&self, path: &str) -> Result<(), Error> {
+        let (mut walk, mut paths, mut bytes) = (self.walk(path), Vec::new(), MULTI_OVERHEAD_BYTES);
+        while let Some(node) = walk.next().await {
+            let node = match node {
+                Ok(node) => node,
+                Err(error) if error.is_no_node() => return Ok(()),
+                Err(error) => return Err(error),
+            };
+            bytes += DELETE_OVERHEAD_BYTES + self.chroot.to_server_path(&node.path).len();
+            if bytes > self.inner.defaults.max_request_bytes {
+                let cause = ErrorCause::Code { code: ErrorCode::NotEmpty, write: true };
+                return Err(Error::for_call(cause, OpCode::RemoveRecursive, path));
+            }
+            paths.push(node.path);
+        }
+        let multi = paths.iter().rev().fold(self.multi(), |multi, path| multi.delete(path, Version::Any));
+        multi.commit().await.map(drop)
+    }
+
+    /// Returns whether the server offers the extensions. The server is asked once per connection, because ZooKeeper
+    /// closes a connection that sends an unknown opcode.
+    async fn has_extensions(&self) -> Result<bool, Error> {
+        let (support, connection) = (self.extension(ExtensionSupport::default), self.status().connections);
+        let known = *support.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, is_offered)) = known.filter(|(probed, _)| *probed == connection) {
+            return Ok(is_offered);
+        }
+        let record = PathRequest { path: EXTENSIONS_PATH.to_owned(), watch: false };
+        let probe: Call<bool> = self.read(OpCode::GetData, "", record, |meta, result| {
+            missing_is_none(result).map(|record| record.is_some()).map_err(|cause| meta.error(cause))
+        });
+        let is_offered = probe.await?;
+        *support.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((connection, is_offered));
+        Ok(is_offered)
+    }
+}
+
+/// Returns whether an extension was refused, because the client moved to another server after its probe.
+fn is_unimplemented(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::Unimplemented)
+}
+
+async fn fetch_page(client: Client, path: String, cursor: i64) -> Result<ChildrenPageResponse, Error> {
+    let server_path = match client.server_path::<ChildrenPageResponse>(OpCode::GetChildrenPage, &path) {
+        Ok(server_path) => server_path,
+        Err(failed) => return failed.await,
+    };
+    if client.has_extensions().await? {
+        let record = ChildrenPageRequest { path: server_path, cursor, limit: PAGE_NAMES };
+        let call: Call<ChildrenPageResponse> =
+            client.read(OpCode::GetChildrenPage, &path, record, |meta, result| meta.decode(result));
+        let result = call.await;
+        if !result.as_ref().is_err_and(is_unimplemented) {
+            return result;
+        }
+    }
+    Ok(ChildrenPageResponse { children: client.get_children(&path).await?, cursor: 0 })
+}
+
+impl ChildStream {
+    /// Returns the next name, or `None` at the end.
+    ///
+    /// # Errors
+    /// Yields NONODE, NOAUTH and session errors. The stream continues after a [retryable](Error::is_retryable) error,
+    /// and ends after any other.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Result<String, Error>> {
+        std::future::poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<String, Error>>> {
+        loop {
+            if let Some(name) = self.names.next() {
+                return Poll::Ready(Some(Ok(name)));
+            }
+            let Some(cursor) = self.cursor else { return Poll::Ready(None) };
+            let (client, path) = (&self.client, &self.path);
+            let start = || -> PageFuture { Box::pin(fetch_page(client.clone(), path.clone(), cursor)) };
+            let result = std::task::ready!(self.page.get_or_insert_with(start).as_mut().poll(context));
+            self.page = None;
+            match result {
+                Ok(page) => {
+                    self.cursor = (page.cursor != 0).then_some(page.cursor);
+                    self.names = page.children.into_iter();
+                }
+                Err(error) => {
+                    self.cursor = error.is_retryable().then_some(cursor);
+                    return Poll::Ready(Some(Err(error)));
+                }
+            }
+        }
+    }
+}
+
+impl futures_core::Stream for ChildStream {
+    type Item = Result<String, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.poll(context)
+    }
+}
+
+impl fmt::Debug for ChildStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChildStream").field("path", &self.path).finish_non_exhaustive()
+    }
+}

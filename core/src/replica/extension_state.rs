@@ -1,0 +1,53 @@
+//! Whether this member announces the protocol extensions, and which connections use ClickHouse Keeper's `multiRead`.
+//!
+//! Only the announcement depends on the other members. A connection that has seen it can keep using the extensions
+//! after a ZooKeeper server has joined, because they are logged as ordinary transactions.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::ConnId;
+
+/// The state of the extensions, shared between the replica and the connection tasks.
+#[derive(Debug, Default)]
+pub(super) struct ExtensionState {
+    is_offered: AtomicBool,
+    has_keeper_flags: AtomicBool,
+    /// The open connections that have read Keeper's feature flags.
+    keeper_clients: Mutex<BTreeSet<ConnId>>,
+    /// Whether `keeper_clients` was ever added to. Until then, a `multiRead` does not take the lock.
+    had_keeper_client: AtomicBool,
+}
+
+impl ExtensionState {
+    pub(super) fn update(&self, is_offered: bool, keeper_feature_flags: bool) {
+        self.is_offered.store(is_offered, Ordering::Relaxed);
+        self.has_keeper_flags.store(is_offered && keeper_feature_flags, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_offered(&self) -> bool {
+        self.is_offered.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_keeper_flags(&self) -> bool {
+        self.has_keeper_flags.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_keeper_client(&self, conn: ConnId) {
+        self.had_keeper_client.store(true, Ordering::Relaxed);
+        self.keeper_clients().insert(conn);
+    }
+
+    pub(super) fn is_keeper_client(&self, conn: ConnId) -> bool {
+        self.had_keeper_client.load(Ordering::Relaxed) && self.keeper_clients().contains(&conn)
+    }
+
+    pub(super) fn remove_connection(&self, conn: ConnId) {
+        self.keeper_clients().remove(&conn);
+    }
+
+    fn keeper_clients(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
+        self.keeper_clients.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

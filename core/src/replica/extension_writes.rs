@@ -1,0 +1,171 @@
+//! The writes that ZooKeeper does not have: `createIfNotExists`, `checkNotExists` and `removeRecursive`.
+//!
+//! A request with one of them is logged as an ordinary multi of creates, deletes and checks, which ZooKeeper can read.
+//! The member that received the request keeps a [`ReplyStep`] per operation, to build the reply from that transaction.
+
+use bytes::BytesMut;
+
+use super::reply::put_reply;
+use super::validate::WriteValidator;
+use crate::state::tree::TxnOutcome;
+use crate::wire::jute::{Encode, JuteWrite};
+use crate::wire::proto::{
+    CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, RemoveRecursiveRequest,
+};
+use crate::wire::txn::Txn;
+use crate::wire::{CreateMode, ErrorCode, OpCode, Perms, Zxid, path};
+
+/// Bytes that a delete adds to a multi transaction besides its path: its type and two length prefixes.
+const DELETE_OVERHEAD_BYTES: usize = 12;
+
+impl WriteValidator<'_> {
+    pub(super) fn create_if_not_exists(&mut self, mode: CreateMode, request: CreateRequest) -> Result<Txn, ErrorCode> {
+        if mode.is_sequential() {
+            return Err(ErrorCode::BadArguments);
+        }
+        let op = if mode == CreateMode::Container { OpCode::CreateContainer } else { OpCode::Create };
+        let path = request.path.clone();
+        match self.create(op, mode, request, None) {
+            Err(ErrorCode::NodeExists) => Ok(no_change(path)),
+            result => result,
+        }
+    }
+
+    pub(super) fn check_not_exists(&self, request: PathVersionRequest) -> Result<Txn, ErrorCode> {
+        match self.checked_node(&request.path, Perms::READ) {
+            Ok(node) if request.version == -1 || request.version == node.stat.version => Err(ErrorCode::NodeExists),
+            Ok(_) | Err(ErrorCode::NoNode) => Ok(no_change(request.path)),
+            Err(code) => Err(code),
+        }
+    }
+
+    /// Appends the deletes of all descendants to `txns`, children first, and returns the transaction for the root. As
+    /// in ClickHouse Keeper, a missing root is not an error.
+    ///
+    /// # Errors
+    /// `NOTEMPTY` if the subtree exceeds the request's limit or the transaction's budget, and the errors of a delete.
+    pub(super) fn remove_recursive(
+        &mut self,
+        request: RemoveRecursiveRequest,
+        txns: &mut Vec<Txn>,
+    ) -> Result<Txn, ErrorCode> {
+        let RemoveRecursiveRequest { path: root, limit } = request;
+        if path::validate(&root).is_err() || path::UNDELETABLE.contains(&root.as_str()) {
+            return Err(ErrorCode::BadArguments);
+        }
+        match self.checked_node(path::parent(&root), Perms::DELETE) {
+            Ok(_) if self.pending.node(self.tree, &root).is_some() => {}
+            Ok(_) | Err(ErrorCode::NoNode) => return Ok(no_change(root)),
+            Err(code) => return Err(code),
+        }
+        // Breadth-first order, so that the reverse order has children before their parents.
+        let (mut paths, mut next) = (vec![root.clone()], 0);
+        while let Some(parent) = paths.get(next) {
+            next += 1;
+            let count = self.pending.node(self.tree, parent).map_or(0, |node| node.children as usize);
+            if paths.len() + count > limit as u32 as usize {
+                return Err(ErrorCode::NotEmpty);
+            }
+            if count > 0 {
+                self.checked_node(parent, Perms::DELETE)?;
+                let children =
+                    self.pending.child_paths(self.tree, parent, DELETE_OVERHEAD_BYTES, &mut self.walk_budget);
+                paths.extend(children.ok_or(ErrorCode::NotEmpty)?);
+            }
+        }
+        for path in paths.into_iter().skip(1).rev() {
+            txns.push(self.delete(&PathVersionRequest { path, version: -1 })?);
+        }
+        self.delete(&PathVersionRequest { path: root, version: -1 })
+    }
+}
+
+/// Returns the transaction of an operation that succeeds without changing anything. Applying a check has no effect.
+fn no_change(path: String) -> Txn {
+    Txn::Check { path, version: -1 }
+}
+
+/// How the result of one operation is derived from the transaction.
+#[derive(Debug)]
+pub(super) enum ReplyStep {
+    /// A `delete`, `check` or `checkNotExists`, which cannot add data.
+    DeleteOrCheck,
+    /// A `setData`, or a create whose transaction determines the form of the result.
+    Write,
+    /// A `create2`, which the transaction does not distinguish from a `create`.
+    Create2,
+    CreateIfNotExists,
+    /// A `removeRecursive` of this path. Its deletes end with the transaction for that path.
+    RemoveRecursive(String),
+}
+
+/// Returns a step for each operation, or `None` if the request has only operations that ZooKeeper has too.
+pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[ReplyStep]>> {
+    let is_extension = |op: &MultiOp| {
+        matches!(op.op_code(), OpCode::CreateIfNotExists | OpCode::CheckNotExists | OpCode::RemoveRecursive)
+    };
+    let step = |op: &MultiOp| match op {
+        MultiOp::Create(OpCode::Create2, _) => ReplyStep::Create2,
+        MultiOp::Create(OpCode::CreateIfNotExists, _) => ReplyStep::CreateIfNotExists,
+        MultiOp::RemoveRecursive(request) => ReplyStep::RemoveRecursive(request.path.clone()),
+        MultiOp::Delete(_) | MultiOp::Check(_) | MultiOp::CheckNotExists(_) => ReplyStep::DeleteOrCheck,
+        _ => ReplyStep::Write,
+    };
+    multi.ops.iter().any(is_extension).then(|| multi.ops.iter().map(step).collect())
+}
+
+/// Returns one result per step. `standard` converts an outcome as for an ordinary multi.
+pub(super) fn results(
+    steps: &[ReplyStep],
+    txns: &[Txn],
+    outcomes: Vec<TxnOutcome>,
+    standard: fn(&Txn, TxnOutcome) -> MultiResult,
+) -> Vec<MultiResult> {
+    let failure = txns.iter().find_map(|txn| match txn {
+        Txn::Error { err } if *err != 0 => Some(*err),
+        _ => None,
+    });
+    if let Some(err) = failure.filter(|_| txns.len() != steps.len()) {
+        // Only the data size limit rejects a multi after its subtrees were expanded. It blames the last write.
+        let adds_data = |step: &ReplyStep| !matches!(step, ReplyStep::DeleteOrCheck | ReplyStep::RemoveRecursive(_));
+        let failed = steps.iter().rposition(adds_data).unwrap_or(0);
+        let mut results = vec![MultiResult::Error { err: 0 }; failed];
+        results.push(MultiResult::Error { err });
+        results.resize(steps.len(), MultiResult::Error { err: ErrorCode::RuntimeInconsistency.code() });
+        return results;
+    }
+    let mut applied = txns.iter().zip(outcomes);
+    let result = |step: &ReplyStep| {
+        let (txn, outcome) = applied.find(|(txn, _)| !is_descendant_delete(step, txn))?;
+        Some(match (step, txn, outcome) {
+            (ReplyStep::Create2, _, TxnOutcome::Created { path, stat }) => {
+                MultiResult::Created { path: path.to_string(), stat: Some(stat) }
+            }
+            (ReplyStep::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
+                MultiResult::Created { path: path.to_string(), stat: None }
+            }
+            (ReplyStep::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
+                MultiResult::Created { path: path.clone(), stat: None }
+            }
+            (ReplyStep::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
+            (_, _, outcome) => standard(txn, outcome),
+        })
+    };
+    steps.iter().map_while(result).collect()
+}
+
+fn is_descendant_delete(step: &ReplyStep, txn: &Txn) -> bool {
+    matches!((step, txn), (ReplyStep::RemoveRecursive(root), Txn::Delete { path }) if path != root)
+}
+
+/// Appends the reply to the request `op`, which is a multi or a single operation.
+pub(super) fn put_results(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, results: Vec<MultiResult>) {
+    if op == OpCode::Multi {
+        return put_reply(out, xid, zxid, 0, |out| MultiResponse { results }.encode(out));
+    }
+    match results.first() {
+        Some(MultiResult::Error { err }) => put_reply(out, xid, zxid, *err, |_| {}),
+        Some(MultiResult::Created { path, .. }) => put_reply(out, xid, zxid, 0, |out| out.put_str(path)),
+        _ => put_reply(out, xid, zxid, 0, |_| {}),
+    }
+}

@@ -1,0 +1,36 @@
+//! Records and constants of the operations that ZooKeeper does not have: ClickHouse Keeper's, and paged listing.
+
+/// A `getData` of this path succeeds if the server offers the extensions. The trailing slash makes the path invalid, so
+/// no znode can have it and ZooKeeper replies `NONODE`.
+pub const EXTENSIONS_PATH: &str = "/zookeeper/extensions/";
+
+/// The path from which ClickHouse reads the features of its server.
+pub const KEEPER_FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
+
+records! {
+    /// The request record of `removeRecursive`.
+    pub struct RemoveRecursiveRequest {
+        /// Path of the subtree's root.
+        pub path: String,
+        /// The maximum number of znodes to delete, including the root. The server reads it as unsigned.
+        pub limit: i32,
+    }
+
+    /// The request record of `getChildrenPage`.
+    pub struct ChildrenPageRequest {
+        /// Path of the parent.
+        pub path: String,
+        /// The cursor from the previous page, or 0 for the first page.
+        pub cursor: i64,
+        /// The maximum number of names to return; at least 1.
+        pub limit: i32,
+    }
+
+    /// The response record of `getChildrenPage`.
+    pub struct ChildrenPageResponse {
+        /// The children's names, in no particular order.
+        pub children: Vec<String>,
+        /// The cursor for the next page, or 0 after the last page.
+        pub cursor: i64,
+    }
+}

@@ -1,0 +1,270 @@
+//! Tests the operations that ZooKeeper does not have: ClickHouse Keeper's, paged listing and recursive delete.
+
+use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
+use menagerie_core::wire::proto::{
+    ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response, KEEPER_FEATURE_FLAGS_PATH,
+    MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest,
+    RemoveRecursiveRequest,
+};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::raw::{RawConnection, create_request};
+use menagerie_integration::harness::server::ServerProcess;
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::{process, requirement, wait};
+
+const FLAGS: &[(&str, &str)] = &[("keeperFeatureFlags", "true")];
+
+#[test]
+fn clickhouse_scans_2000_rows_in_fewer_than_50_requests() -> TestResult {
+    let python = std::env::var("MENAGERIE_CHDB_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let import = Command::new(&python).args(["-c", "import chdb.session"]).stderr(Stdio::null()).status();
+    if !import.is_ok_and(|status| status.success()) {
+        let reason = format!("{python} cannot import chdb (install chdb-core, and set MENAGERIE_CHDB_PYTHON)");
+        return Ok(requirement::skip_or_fail("chdb", &reason)?);
+    }
+    let (server, directory) = (ServerProcess::start_with(ServerSoftware::menagerie()?, FLAGS)?, tempfile::tempdir()?);
+    let mut command = Command::new(&python);
+    command.args(["-c", include_str!("keeper_map.py")]).arg(server.port().to_string()).current_dir(directory.path());
+    let output = process::combined_output(&mut command)?;
+    for line in ["scan 2000 2000", "lookup 7", "changed 1300 1700", "recreated 0"] {
+        assert!(output.lines().any(|printed| printed == line), "no line {line:?} in:\n{output}");
+    }
+    let requests: u32 = output.lines().find_map(|line| line.strip_prefix("requests ")).ok_or("no count")?.parse()?;
+    assert!(requests < 50, "{requests} requests");
+    Ok(())
+}
+
+#[test]
+fn keeper_flags_need_the_key() -> TestResult {
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    assert!(!has_flags(&mut RawConnection::with_session(server.port(), 40_000)?)?);
+    Ok(())
+}
+
+#[test]
+fn keeper_reads_filter_children_and_fail_independently() -> TestResult {
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, FLAGS)?;
+    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    let ephemeral = MultiOp::Create(OpCode::Create, CreateRequest { flags: 1, ..create_request("/d/e", "") });
+    multi(&mut connection, vec![create("/d"), create("/d/p"), ephemeral])?;
+    for (filter, expected) in [(0, &["p", "e"][..]), (1, &["p"][..]), (2, &["e"][..])] {
+        let mut record = BytesMut::from(&read("/d").to_bytes()[..]);
+        record.put_u8(filter);
+        let (_, body) = connection.request(1, OpCode::FilteredList, &RawRecord(record))?;
+        assert_eq!(GetChildren2Response::from_bytes(&body)?.children, expected);
+    }
+
+    let mut record = BytesMut::new();
+    for path in ["/missing", "/d"] {
+        MultiHeader { op: OpCode::Exists.code(), done: false, err: -1 }.encode(&mut record);
+        read(path).encode(&mut record);
+    }
+    MultiRequest::default().encode(&mut record);
+    let record = RawRecord(record);
+    let (header, _) = connection.request(1, OpCode::MultiRead, &record)?;
+    assert_eq!(header.err, ErrorCode::MarshallingError.code(), "ZooKeeper's form applies until the flags are read");
+    assert!(has_flags(&mut connection)?);
+    let (_, body) = connection.request(1, OpCode::MultiRead, &record)?;
+    let mut reader = JuteReader::new(&body);
+    for err in [ErrorCode::NoNode.code(), 0] {
+        assert_eq!(MultiHeader::decode(&mut reader)?, MultiHeader { op: OpCode::Exists.code(), done: false, err });
+    }
+    assert_eq!(Stat::decode(&mut reader)?.num_children, 2);
+    assert!(MultiHeader::decode(&mut reader)?.done);
+    Ok(())
+}
+
+#[test]
+fn keeper_writes_work_through_every_member() -> TestResult {
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(FLAGS).start()?;
+    ensemble.wait_until_all_serve()?;
+    for id in ensemble.ids() {
+        let mut connection = connect(&ensemble, id)?;
+        assert!(has_flags(&mut connection)?, "member {id}");
+        keeper_writes(&mut connection)?;
+    }
+    ensemble.wait_until_consistent()?;
+    Ok(())
+}
+
+fn keeper_writes(connection: &mut RawConnection) -> TestResult {
+    let created = |path: &str| MultiResult::Created { path: path.into(), stat: None };
+    let errors = |codes: [ErrorCode; 2]| codes.map(|code| MultiResult::Error { err: code.code() });
+    let ensure = |path: &str| MultiOp::Create(OpCode::CreateIfNotExists, create_request(path, ""));
+    let absent = |path: &str| MultiOp::CheckNotExists(PathVersionRequest { path: path.into(), version: -1 });
+    let subtree = |limit| RemoveRecursiveRequest { path: "/t".into(), limit };
+    for _ in 0..2 {
+        let (_, body) = connection.request(1, OpCode::CreateIfNotExists, &create_request("/t", ""))?;
+        assert_eq!(PathRecord::from_bytes(&body)?.path, "/t");
+    }
+    let results = multi(connection, vec![ensure("/t"), absent("/t/a"), ensure("/t/a")])?;
+    assert_eq!(results, [created("/t"), MultiResult::Checked, created("/t/a")]);
+    let (header, _) = connection.request(1, OpCode::RemoveRecursive, &subtree(1))?;
+    assert_eq!(header.err, ErrorCode::NotEmpty.code());
+    let results = multi(connection, vec![MultiOp::RemoveRecursive(subtree(2)), absent("/zookeeper")])?;
+    assert_eq!(results, errors([ErrorCode::Ok, ErrorCode::NodeExists]));
+
+    // The subtree includes a znode that the same multi creates.
+    let create2 = MultiOp::Create(OpCode::Create2, create_request("/t", ""));
+    let results = multi(connection, vec![create("/t/a/b"), MultiOp::RemoveRecursive(subtree(3)), create2])?;
+    assert!(
+        matches!(results[..], [_, MultiResult::Deleted, MultiResult::Created { stat: Some(_), .. }]),
+        "{results:?}"
+    );
+    for _ in 0..2 {
+        assert_eq!(connection.request(1, OpCode::RemoveRecursive, &subtree(1))?.0.err, 0);
+    }
+    assert_eq!(multi(connection, vec![absent("/t")])?, [MultiResult::Checked]);
+    Ok(())
+}
+
+#[test]
+fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
+    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let mut ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
+    ensemble.wait_until_all_serve()?;
+    for id in [2, 3] {
+        let is_withdrawn =
+            || connect(&ensemble, id).and_then(|mut connection| has_flags(&mut connection)).is_ok_and(|has| !has);
+        assert!(wait::until(Duration::from_mins(1), is_withdrawn), "member {id}");
+    }
+    Ok(())
+}
+
+#[test]
+fn pages_skip_no_child_while_others_are_deleted() -> TestResult {
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    multi(&mut connection, vec![create("/d")])?;
+    multi(&mut connection, (0..100).map(|index| create(&format!("/d/{index}"))).collect())?;
+    let page = |connection: &mut RawConnection, cursor: i64| -> TestResult<ChildrenPageResponse> {
+        let request = ChildrenPageRequest { path: "/d".into(), cursor, limit: 10 };
+        Ok(ChildrenPageResponse::from_bytes(&connection.request(1, OpCode::GetChildrenPage, &request)?.1)?)
+    };
+    let first = page(&mut connection, 0)?;
+    let mut other = RawConnection::with_session(server.port(), 40_000)?;
+    assert_eq!(page(&mut other, first.cursor)?.children, first.children, "a foreign cursor restarts the listing");
+
+    let (mut seen, mut cursor, mut deleted) = (first.children, first.cursor, 0);
+    while cursor != 0 {
+        multi(&mut other, vec![MultiOp::Delete(PathVersionRequest { path: format!("/d/{deleted}"), version: -1 })])?;
+        deleted += 1;
+        let next = page(&mut connection, cursor)?;
+        assert!(next.children.len() <= 10);
+        seen.extend(next.children);
+        cursor = next.cursor;
+    }
+    assert!((deleted..100).map(|index: i32| index.to_string()).all(|name| seen.contains(&name)), "{seen:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_lists_and_deletes_a_subtree_on_menagerie() -> TestResult {
+    list_and_delete(ServerSoftware::menagerie()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_lists_and_deletes_a_subtree_on_zookeeper() -> TestResult {
+    let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
+    list_and_delete(zookeeper).await
+}
+
+async fn list_and_delete(software: ServerSoftware) -> TestResult {
+    let server = ServerProcess::start(software)?;
+    let root = Client::builder().hosts(server.connect_string()).connect().await?;
+    root.create("/app", "", CreateMode::Persistent).await?;
+    let client = root.chroot("/app")?;
+    fill(&client, 2_500).await?;
+    let (mut children, mut names) = (client.children("/d"), Vec::new());
+    while let Some(name) = children.next().await {
+        names.push(name?);
+    }
+    assert_eq!((names.len(), names.iter().collect::<BTreeSet<_>>().len()), (2_500, 2_500));
+
+    client.create("/d/7/kept", "", CreateMode::Persistent).await?;
+    client.set_acl("/d/7", vec![Acl::world(Perms::READ.union(Perms::ADMIN))], Version::Any).await?;
+    assert_eq!(client.delete_recursive("/d").await.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
+    assert_eq!(client.get_all_children_number("/d").await?, 2_501, "a failed delete removes nothing");
+    client.set_acl("/d/7", Acl::open(), Version::Any).await?;
+    for _ in 0..2 {
+        client.delete_recursive("/d").await?;
+    }
+    let mut missing = client.children("/d");
+    assert!(missing.next().await.is_some_and(|name| name.is_err_and(|error| error.is_no_node())));
+    assert!(missing.next().await.is_none());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "creates a million znodes, and must run alone because it measures the memory of the test process"]
+async fn a_million_children_are_listed_with_flat_client_memory() -> TestResult {
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let client = Client::builder().hosts(server.connect_string()).connect().await?;
+    fill(&client, 1_000_000).await?;
+    process::reset_peak(std::process::id())?;
+    let before_kib = process::rss_kib(std::process::id())?;
+    let (mut children, mut count) = (client.children("/d"), 0);
+    while children.next().await.transpose()?.is_some() {
+        count += 1;
+    }
+    let growth_kib = process::peak_kib(std::process::id())?.saturating_sub(before_kib);
+    println!("listing grew the peak memory by {growth_kib} KiB");
+    assert_eq!(count, 1_000_000);
+    assert!(growth_kib < 4_096, "{growth_kib} KiB");
+    Ok(())
+}
+
+/// Creates `/d` with `count` children, which must be a multiple of 500.
+async fn fill(client: &Client, count: usize) -> TestResult {
+    client.create("/d", "", CreateMode::Persistent).await?;
+    for first in (0..count).step_by(500) {
+        let mut batch = client.multi();
+        for index in first..first + 500 {
+            batch = batch.create(&format!("/d/{index}"), "", CreateMode::Persistent);
+        }
+        batch.commit().await?;
+    }
+    Ok(())
+}
+
+/// A request record that is already encoded.
+struct RawRecord(BytesMut);
+
+impl Encode for RawRecord {
+    fn encode(&self, out: &mut BytesMut) {
+        out.extend_from_slice(&self.0);
+    }
+}
+
+fn connect(ensemble: &ProcessEnsemble, id: i64) -> TestResult<RawConnection> {
+    let mut connection = RawConnection::connect(ensemble.member(id).connect_string().parse()?, Duration::from_mins(1))?;
+    connection.open_session(40_000)?;
+    Ok(connection)
+}
+
+fn has_flags(connection: &mut RawConnection) -> TestResult<bool> {
+    let (header, body) = connection.request(1, OpCode::GetData, &read(KEEPER_FEATURE_FLAGS_PATH))?;
+    Ok(header.err == 0 && Option::<Bytes>::from_bytes(&body)?.is_some_and(|flags| flags.starts_with(&[0b1111_1000])))
+}
+
+fn read(path: &str) -> PathRequest {
+    PathRequest { path: path.into(), watch: false }
+}
+
+fn create(path: &str) -> MultiOp {
+    MultiOp::Create(OpCode::Create, create_request(path, ""))
+}
+
+fn multi(connection: &mut RawConnection, ops: Vec<MultiOp>) -> TestResult<Vec<MultiResult>> {
+    let (_, body) = connection.request(1, OpCode::Multi, &MultiRequest { ops })?;
+    Ok(MultiResponse::from_bytes(&body)?.results)
+}
