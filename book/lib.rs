@@ -97,6 +97,7 @@ mod chapters {
         rw_lock_and_semaphore = "src/recipes/rw-lock-and-semaphore.md";
         master_worker = "src/recipes/master-worker.md";
         election = "src/recipes/election.md";
+        schedule = "src/recipes/schedule.md";
         group = "src/recipes/group.md";
         partition = "src/recipes/partition.md";
         barriers = "src/recipes/barriers.md";
@@ -105,6 +106,8 @@ mod chapters {
         counters = "src/recipes/counters.md";
         naming = "src/recipes/naming.md";
         discovery = "src/recipes/discovery.md";
+        tower_and_tonic = "src/recipes/tower.md";
+        axum_service = "src/recipes/axum.md";
         caches = "src/recipes/caches.md";
         transactions = "src/recipes/transactions.md";
         two_phase_commit = "src/recipes/two-phase-commit.md";

@@ -6,11 +6,12 @@ use menagerie::shell::{OutputMode, Shell, ShellOptions};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::election::Election;
 use menagerie_recipes::queue::{Queue, QueueLayout};
+use menagerie_recipes::schedule::{Schedule, Timestamp};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Group, Lock, RwLock};
+use menagerie_recipes::{CreateMode, Group, Lock, RwLock};
 
 use menagerie_integration::TestResult;
-use menagerie_recipes::testing::{TestService, soon};
+use menagerie_recipes::testing::{TestService, eventually, soon};
 
 /// Runs the shell's `recipes` command on `path` and returns the lines of its output or error.
 async fn run_recipes_command(service: &TestService, path: &str) -> TestResult<Vec<String>> {
@@ -111,5 +112,48 @@ async fn locks_elections_and_groups_are_recognised() -> TestResult {
     assert_eq!(summary(&service, &leader).await?, "election (Curator), leads: 1");
     let _member = Group::join(&group, "host-7").on(&client).await?;
     assert_eq!(summary(&service, &group).await?, "group, member: 1");
+    Ok(())
+}
+
+/// Regression test: the shell showed the leases as a group, and the first waiter as the holder of a lock.
+#[tokio::test]
+async fn kazoo_semaphore_is_shown_with_its_holders_and_waiters() -> TestResult {
+    let service = TestService::start().await?;
+    let client = service.client().await?;
+    let (pool, lock) = (service.path("pool"), service.path("pool-__lock__"));
+    service.create_znode(&pool).await?;
+    service.create_znode(&lock).await?;
+    client.set_data(&pool, "2", -1).await?;
+    for id in 0..2 {
+        client.create(&format!("{pool}/{id:032x}"), "holder", CreateMode::Ephemeral).await?;
+    }
+    client.create(&format!("{lock}/{:032x}__lock__", 2), "waiter", CreateMode::EphemeralSequential).await?;
+    for path in [&pool, &lock] {
+        let lines = run_recipes_command(&service, path).await?;
+        assert_eq!(lines[0], format!("{pool}: semaphore (Kazoo), holds: 2, waits: 1"));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn schedule_is_shown_with_its_runners_and_history() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("report"));
+    let (clock, time) = tokio::sync::watch::channel(Timestamp::UNIX_EPOCH);
+    let schedule = Schedule::at(&path, "@hourly")?.on(&client).id("host-7").manual_clock(time);
+    let inspect = async {
+        eventually("a leader is elected", || async { Ok(schedule.status().await?) }, Option::is_some).await?;
+        clock.send_replace(Timestamp::from_second(3 * 3600)?);
+        let expected = "schedule, leads: 1, next: 1, failed: 1, missed: 1";
+        eventually("the run fails", || summary(&service, &path), |line| line == expected).await?;
+        run_recipes_command(&service, &path).await
+    };
+    let lines = tokio::select! {
+        lines = inspect => lines?,
+        stopped = schedule.run(|_tick| async { Err("disk full".into()) }) => match stopped? {},
+    };
+    assert!(lines[2].contains("1970-01-01T04:00:00Z") && lines[2].contains("1 started, 2 missed"), "{lines:?}");
+    assert!(lines[3].contains("on host-7") && lines[3].contains("disk full"), "{lines:?}");
+    assert!(lines[4].contains("2 ticks: a later tick was already due"), "{lines:?}");
     Ok(())
 }

@@ -312,8 +312,19 @@ fn recipes_crate_has_few_dependencies() -> TestResult {
     let packages = dependencies(&["-p", "menagerie-recipes"])?;
     assert!(packages.contains("menagerie-recipes"), "{packages:?}");
     assert!(packages.len() <= MAX_RECIPES_PACKAGES, "{} packages: {packages:?}", packages.len());
-    for denied in ["axum", "clap", "rustyline", "tracing-subscriber"] {
+    for denied in ["axum", "clap", "rustyline", "tower", "tracing-subscriber"] {
         assert!(!packages.contains(denied), "an application that only uses locks depends on {denied}");
+    }
+    Ok(())
+}
+
+/// The first command in README.md builds this package.
+#[test]
+fn basic_examples_build_without_web_frameworks() -> TestResult {
+    let packages = dependencies(&["-p", "menagerie-examples"])?;
+    assert!(packages.contains("menagerie-recipes"), "{packages:?}");
+    for denied in ["axum", "tonic", "tower"] {
+        assert!(!packages.contains(denied), "the basic examples depend on {denied}");
     }
     Ok(())
 }

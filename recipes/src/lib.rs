@@ -28,6 +28,7 @@
 //! | Allow at most `n` processes at a time | [`Semaphore`] |
 //! | Allow at most `n` operations per time period | [`RateLimit`] |
 //! | Elect a leader, with automatic failover | [`Election`] |
+//! | Run a job at fixed times, on one process | [`Schedule`][schedule-docs], with the `schedule` feature |
 //! | Divide items among the running processes | [`Partition`] |
 //! | Deliver each job to one consumer | [`Queue`] |
 //! | Run background jobs with retries, and collect their results | [`master_worker`] |
@@ -57,6 +58,7 @@
 //! | [`Semaphore`] | A limited number of holders, in FIFO order; multiple permits are acquired atomically | `InterProcessSemaphoreV2` / `Semaphore` | Found by GUID; one multi takes the permits and leaves the queue | Same as `Lock` | Disconnects and cancellation at every await point |
 //! | [`lock::ExclusiveLock`] | One holder, in no particular order; a release wakes all waiters | – | Found by GUID | Same as `Lock` | Meant for teaching, and used for `/master` |
 //! | [`Election`] | One leader, in FIFO order; epochs increase | `LeaderLatch`, `LeaderSelector` / `Election` | Found by GUID | The leader reports the loss; waiting candidates and [`Election::run`] campaign again | Disconnects, session expiry |
+//! | [`Schedule`][schedule-docs] | Each tick is started once or recorded as missed | – | Retried; the write is idempotent | Active runs are stopped and recorded as interrupted; the runner rejoins | A year in virtual time, crashes, lost replies |
 //! | [`Barrier`] | No waiter proceeds while the barrier is up | `DistributedBarrier` / `Barrier` | Found by GUID | A held barrier is lifted; waiters keep waiting | Disconnects, session expiry |
 //! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left, and its wait fails | Disconnects, session expiry |
 //! | [`Latch`] | Each decrement counts once; no waiter proceeds before zero | – | Retried, applied once | Decrements persist; waiters keep waiting | Lost replies, disconnects |
@@ -83,6 +85,8 @@
 //! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later; [`master_worker`] needs 3.6. To test your
 //! program against a server that drops connections and replies, enable the `testing` feature and see the
 //! [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing) module.
+//!
+//! [schedule-docs]: https://docs.rs/menagerie-recipes/latest/menagerie_recipes/schedule
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod barrier;
@@ -104,6 +108,9 @@ pub mod partition;
 pub mod queue;
 pub mod rate_limit;
 pub mod rw_lock;
+#[cfg(feature = "schedule")]
+#[cfg_attr(docsrs, doc(cfg(feature = "schedule")))]
+pub mod schedule;
 pub mod schema;
 pub mod semaphore;
 pub mod shared;
@@ -158,6 +165,8 @@ pub use rate_limit::RateLimit;
 pub use reliable_write::parents::ParentPolicy;
 pub use reliable_write::protected::LockNaming;
 pub use rw_lock::RwLock;
+#[cfg(feature = "schedule")]
+pub use schedule::Schedule;
 pub use schema::Schema;
 pub use semaphore::Semaphore;
 pub use sequence::Sequence;

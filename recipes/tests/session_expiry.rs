@@ -13,6 +13,7 @@ use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceReso
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::master_worker::{Master, MasterEvent, TaskClient, TaskContext, TaskStatus, Worker};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
+use menagerie_recipes::schedule::{Schedule, TickOutcome};
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::shared::ValueChange;
 use menagerie_recipes::topic::StartPosition;
@@ -44,6 +45,7 @@ const ROWS: &[Row] = rows![
     semaphore,
     election,
     election_run,
+    schedule,
     barrier,
     double_barrier,
     latch,
@@ -428,6 +430,27 @@ async fn rate_limit(f: &Fixture) -> TestResult {
     f.expire().await?;
     assert!(limit.try_acquire().await? && !limit.try_acquire().await?);
     f.close().await
+}
+
+async fn schedule(f: &Fixture) -> TestResult {
+    let schedule = on!(f, Schedule::at("/schedule", "* * * * * *")?);
+    let (started, mut ticks) = tokio::sync::mpsc::channel(4);
+    let run = schedule.run(|tick| {
+        drop(started.try_send(tick));
+        std::future::pending()
+    });
+    let disrupt = async {
+        let first = ticks.recv().await.ok_or("ended")?;
+        f.expire().await?;
+        first.stop_requested().await;
+        assert!(ticks.recv().await.ok_or("ended")?.token() > first.token());
+        let status = schedule.status().await?.ok_or("no status")?;
+        assert!(status.history.iter().any(|record| record.outcome == TickOutcome::Interrupted));
+        f.close().await
+    };
+    let (ended, closed) = tokio::join!(run, disrupt);
+    assert!(ended.is_err_and(|error| error.is_session_over()), "`close` must end the run");
+    closed
 }
 
 async fn topic(f: &Fixture) -> TestResult {

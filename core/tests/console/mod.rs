@@ -7,6 +7,7 @@ mod access;
 mod browser;
 mod changes;
 mod fixture;
+mod recipes;
 mod views;
 
 /// Upper bound for any step. Only a failing test waits this long.

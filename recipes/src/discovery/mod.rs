@@ -14,6 +14,9 @@
 //! # Ok(()) });
 //! ```
 //!
+//! With the `tower` feature, `ServiceResolver::into_discover` feeds the instances to a tower load balancer, for example
+//! in a tonic client.
+//!
 //! # Guarantees
 //!
 //! An instance is registered exactly once for as long as its [`RegistrationGuard`] is alive, including across
@@ -47,6 +50,8 @@
 //! killed. The Curator tests use string payloads; payloads of Java classes are not tested yet.
 
 mod candidates;
+#[cfg(feature = "tower")]
+mod discover;
 mod down;
 mod instance;
 mod registry;
@@ -54,6 +59,8 @@ mod resolver;
 mod strategy;
 mod uri_spec;
 
+#[cfg(feature = "tower")]
+pub use discover::ServiceDiscover;
 pub use down::DownInstancePolicy;
 pub use instance::{ServiceInstance, ServiceType};
 pub use registry::{RegistrationGuard, ServiceRegistry};

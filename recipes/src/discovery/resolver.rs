@@ -42,10 +42,10 @@ use crate::watch::mirror::{CacheEventStream, MirrorScope, TreeMirror};
 /// # Ok(()) });
 /// ```
 pub struct ServiceResolver<T> {
-    mirror: TreeMirror<Arc<ServiceInstance<T>>>,
+    pub(super) mirror: TreeMirror<Arc<ServiceInstance<T>>>,
     candidates: Mutex<Candidates<T>>,
     strategy: Box<dyn InstancePicker<T>>,
-    filters: Vec<InstanceFilter<T>>,
+    pub(super) filters: Vec<InstanceFilter<T>>,
     down: Arc<DownInstanceTracker>,
 }
 

@@ -3,14 +3,16 @@
 
 mod names;
 mod scan;
+mod schedule;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use names::{ContenderKind, ContenderName, QueuePosition, is_guid, item_framework};
 
-pub use names::RecipeLibrary;
+pub use names::{KAZOO_SEMAPHORE_SUFFIX, RecipeLibrary, is_kazoo_lease, kazoo_semaphore_path};
 pub use scan::{DetectedRecipe, RecipeEntry, RecipeScanner, ZnodeSource};
+pub use schedule::is_schedule_status;
 
 /// The attributes of a child znode that recipe detection uses.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +29,8 @@ pub enum RecipeKind {
     ReadWriteLock(RecipeLibrary),
     /// A semaphore, with the children `locks` and `leases`.
     Semaphore,
+    /// Kazoo's semaphore, whose children are its leases. Its waiters queue in a lock next to it.
+    KazooSemaphore,
     Latch(RecipeLibrary),
     Queue(RecipeLibrary),
     /// Kazoo's `LockingQueue`, with the children `entries` and `taken`.
@@ -40,6 +44,8 @@ pub enum RecipeKind {
     Counter(i64),
     /// A master-worker cluster, with the children `workers`, `tasks` and `assign`, and `master` while there is one.
     MasterWorker,
+    /// A cron schedule, with its status as data and the child `runners`.
+    Schedule,
 }
 
 impl RecipeKind {
@@ -48,7 +54,8 @@ impl RecipeKind {
         match self {
             Self::Lock(_) => "lock",
             Self::ReadWriteLock(_) => "read-write lock",
-            Self::Semaphore => "semaphore",
+            Self::Semaphore | Self::KazooSemaphore => "semaphore",
+            Self::Schedule => "schedule",
             Self::Latch(_) => "election",
             Self::Queue(_) => "queue",
             Self::LockingQueue => "locking queue",
@@ -65,8 +72,10 @@ impl RecipeKind {
         let framework = match self {
             Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
             Self::Semaphore | Self::Service => RecipeLibrary::Curator,
-            Self::LockingQueue => RecipeLibrary::Kazoo,
-            Self::DoubleBarrier | Self::Group | Self::Counter(_) | Self::MasterWorker => return self.kind().to_owned(),
+            Self::LockingQueue | Self::KazooSemaphore => RecipeLibrary::Kazoo,
+            Self::DoubleBarrier | Self::Group | Self::Counter(_) | Self::MasterWorker | Self::Schedule => {
+                return self.kind().to_owned();
+            }
         };
         format!("{} ({framework:?})", self.kind())
     }
@@ -179,6 +188,13 @@ pub enum RecipeRole {
     Cancelled,
     /// The copy of a failed task that can be requeued.
     DeadLetter,
+    /// The next tick of a schedule.
+    Next,
+    Running,
+    /// A scheduled run whose runner died or lost the leadership.
+    Interrupted,
+    /// Ticks that were never started.
+    Missed,
 }
 
 impl RecipeRole {
@@ -196,6 +212,10 @@ impl RecipeRole {
             Self::Failed => "failed",
             Self::Cancelled => "cancelled",
             Self::DeadLetter => "dead",
+            Self::Next => "next",
+            Self::Running => "running",
+            Self::Interrupted => "interrupted",
+            Self::Missed => "missed",
         }
     }
 }

@@ -1,5 +1,10 @@
 //! Parses the znode names that Curator, Kazoo, ZooKeeper's recipes and Menagerie give to contenders and queue items.
 
+use crate::wire::path;
+
+/// The suffix that turns the path of a Kazoo semaphore into the path of the lock in which its waiters queue.
+pub const KAZOO_SEMAPHORE_SUFFIX: &str = "-__lock__";
+
 /// The library whose naming scheme a znode follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecipeLibrary {
@@ -90,6 +95,16 @@ pub(super) fn item_framework(name: &str) -> Option<RecipeLibrary> {
     let (priority, number) = name.strip_prefix("entry-")?.split_once('-')?;
     let is_kazoo = priority.len() == 3 && priority.bytes().all(|byte| byte.is_ascii_digit());
     (is_kazoo && position(number).is_some()).then_some(RecipeLibrary::Kazoo)
+}
+
+/// Returns the path of the Kazoo semaphore whose waiters would queue at `lock_path`.
+pub fn kazoo_semaphore_path(lock_path: &str) -> Option<&str> {
+    lock_path.strip_suffix(KAZOO_SEMAPHORE_SUFFIX).filter(|semaphore| path::validate(semaphore).is_ok())
+}
+
+/// Returns whether `name` has the form of a lease of a Kazoo semaphore.
+pub fn is_kazoo_lease(name: &str) -> bool {
+    name.len() == 32 && is_guid(name)
 }
 
 /// Returns whether `text` is 32 hexadecimal digits, either plain or with the dashes of a UUID.

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::schedule::StoredSchedule;
 use super::tasks::{self, RecordFields};
 use super::{
-    ChildZnode, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents, detect_by_names, is_item,
-    lacks_position,
+    ChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents,
+    detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
 };
 use crate::wire::{Stat, path};
 
@@ -32,7 +33,7 @@ pub struct RecipeEntry {
     pub path: String,
     pub data: Bytes,
     pub stat: Stat,
-    /// A task's progress, priority, attempts and last error, as text. Empty for other entries.
+    /// A task's progress, priority, attempts and last error, or the state of a tick, as text. Empty for other entries.
     pub details: String,
 }
 
@@ -59,6 +60,12 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
         let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
         let names = self.names(root).await?;
+        if let Some(status) = StoredSchedule::parse(&data) {
+            return self.schedule(root, status, &stat).await.map(Some);
+        }
+        if let Some(semaphore) = self.kazoo_semaphore(root, &names).await? {
+            return Ok(Some(semaphore));
+        }
         match detect_by_names(names.iter().map(String::as_str)) {
             // `root` is the `items` child of a Menagerie queue, so the queue is its parent.
             Some(MENAGERIE_QUEUE) => {
@@ -116,6 +123,50 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             mark_waiting_leases(&mut entries, permits(data));
         }
         Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more })
+    }
+
+    /// Reads the Kazoo semaphore whose leases or whose waiters are the children `names` of `root`, if there is one.
+    async fn kazoo_semaphore(&self, root: &str, names: &[String]) -> Result<Option<DetectedRecipe>, Z::Error> {
+        let semaphore = match kazoo_semaphore_path(root) {
+            Some(semaphore) => semaphore,
+            None if names.iter().all(|name| is_kazoo_lease(name)) => root,
+            None => return Ok(None),
+        };
+        let lock = format!("{semaphore}{KAZOO_SEMAPHORE_SUFFIX}");
+        if self.znodes.read(&[semaphore.to_owned(), lock.clone()]).await?.iter().any(Option::is_none) {
+            return Ok(None);
+        }
+        let leases = self.names(semaphore).await?;
+        if !leases.iter().all(|name| is_kazoo_lease(name)) {
+            return Ok(None);
+        }
+        let recipe = RecipeKind::KazooSemaphore;
+        // The holder of the lock is only the first in line for a lease.
+        let waiting = self.contenders(recipe, &lock, &self.names(&lock).await?).await?;
+        let more = (leases.len() + waiting.len()).saturating_sub(self.max_entries);
+        let held = leases.iter().map(|name| (RecipeRole::Holds, path::join(semaphore, name)));
+        let entries = self.entries(held.chain(waiting.into_iter().map(|(_, path)| (RecipeRole::Waits, path)))).await?;
+        Ok(Some(DetectedRecipe { path: semaphore.to_owned(), recipe, entries, more }))
+    }
+
+    /// Reads a schedule: its runners, its next tick and its history. Ticks have no znodes, so they refer to `root`.
+    async fn schedule(&self, root: &str, status: StoredSchedule, stat: &Stat) -> Result<DetectedRecipe, Z::Error> {
+        let (directory, election) = (path::join(root, "runners"), RecipeKind::Latch(RecipeLibrary::Curator));
+        let mut runners = self.contenders(election, &directory, &self.names(&directory).await?).await?;
+        let ticks = status.into_ticks(self.now_ms);
+        // Leave room for the ticks, however many runners there are.
+        let omitted = runners.split_off(runners.len().min(self.max_entries / 2)).len();
+        let mut entries = self.entries(runners).await?;
+        let room = self.max_entries.saturating_sub(entries.len());
+        let more = omitted + ticks.len().saturating_sub(room);
+        entries.extend(ticks.into_iter().take(room).map(|tick| RecipeEntry {
+            role: tick.role,
+            path: root.to_owned(),
+            data: tick.scheduled,
+            stat: Stat { ctime: tick.recorded_ms.unwrap_or(stat.mtime), ..*stat },
+            details: tick.details,
+        }));
+        Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::Schedule, entries, more })
     }
 
     /// Lists a semaphore's leases, all provisionally marked as held, followed by its waiting contenders.

@@ -89,6 +89,12 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
         self.view.borrow().is_current
     }
 
+    /// Returns the error that stopped the mirror, if any.
+    #[cfg(feature = "tower")]
+    pub(crate) fn fatal_error(&self) -> Option<Error> {
+        self.view.borrow().fatal_error.clone()
+    }
+
     pub(crate) fn events(&self) -> CacheEventStream<T> {
         CacheEventStream::new(self.view.clone())
     }

@@ -75,7 +75,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         args: "path",
         summary: "show the recipe at a znode, with its holders and waiters",
         notes: "  Recognises these recipes by their znode layout: lock, read-write lock, semaphore, election, queue, \
-                service registry,\n  double barrier, group, counter and master-worker cluster, as written by \
+                service registry,\n  double barrier, group, counter, schedule and master-worker cluster, as written by \
                 Curator, Kazoo or ZooKeeper's own recipes.\n  \
                 Addresses appear only for clients of this session's server, and only if its 4lw.commands.whitelist \
                 includes cons.",

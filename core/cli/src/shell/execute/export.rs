@@ -135,6 +135,7 @@ fn with_file_name(name: &str, failure: ExecuteError) -> ExecuteError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

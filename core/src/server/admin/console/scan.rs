@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
-use crate::inspect::recipes::{ChildZnode, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names};
+use crate::inspect::recipes::{
+    ChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names, is_kazoo_lease,
+    is_schedule_status, kazoo_semaphore_path,
+};
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotProgress};
 use crate::wire::path;
@@ -112,7 +115,8 @@ impl TreeScanner {
         if let (Some(found), Some(parent)) = (recipe, self.open.last_mut()) {
             match (parent.recipe, found, path::name(path)) {
                 (Some(RecipeKind::Semaphore | RecipeKind::LockingQueue), ..)
-                | (Some(RecipeKind::MasterWorker), _, "workers") => {
+                | (Some(RecipeKind::MasterWorker), _, "workers")
+                | (Some(RecipeKind::Schedule), _, "runners") => {
                     recipe = None;
                 }
                 (_, RecipeKind::Queue(RecipeLibrary::Menagerie), _) => parent.recipe = recipe.take(),
@@ -160,6 +164,17 @@ fn display_path(path: &str) -> String {
 /// Guesses the recipe at a znode from its first few children.
 pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<RecipeKind> {
     let first = node.children().next()?;
+    if node.data().is_some_and(is_schedule_status) && tree.node(&path::join(path, "runners")).is_some() {
+        return Some(RecipeKind::Schedule);
+    }
+    let has_only_leases = |semaphore: NodeRef<'_>| semaphore.children().take(SAMPLE_CHILDREN).all(is_kazoo_lease);
+    if kazoo_semaphore_path(path).and_then(|semaphore| tree.node(semaphore)).is_some_and(has_only_leases) {
+        // These are the waiters of a semaphore, and are shown with it.
+        return None;
+    }
+    if has_only_leases(node) && tree.node(&format!("{path}{KAZOO_SEMAPHORE_SUFFIX}")).is_some() {
+        return Some(RecipeKind::KazooSemaphore);
+    }
     detect_by_names(node.children().take(SAMPLE_CHILDREN)).or_else(|| {
         let ephemeral =
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));

@@ -23,11 +23,29 @@ const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
 /// The order of the counts on a page.
-const ROLE_ORDER: [RecipeRole; 12] = {
+const ROLE_ORDER: [RecipeRole; 16] = {
     use RecipeRole::{
-        Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Leads, Member, Retrying, Taken, Waits,
+        Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Interrupted, Leads, Member, Missed, Next,
+        Retrying, Running, Taken, Waits,
     };
-    [Leads, Holds, Member, Draining, Taken, Waits, Delayed, Retrying, Done, Failed, Cancelled, DeadLetter]
+    [
+        Leads,
+        Holds,
+        Member,
+        Draining,
+        Taken,
+        Waits,
+        Next,
+        Running,
+        Delayed,
+        Retrying,
+        Done,
+        Failed,
+        Interrupted,
+        Missed,
+        Cancelled,
+        DeadLetter,
+    ]
 };
 
 pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
@@ -136,7 +154,8 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             @if let Some(holder) = holder(&detected) {
                 (fact(if holder.role == RecipeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
                 (fact("Requested", ago(request, holder.stat.ctime)))
-                (fact("Fencing token", holder.stat.czxid.0))
+                // Each run of a schedule has a token of its own.
+                @if detected.recipe != RecipeKind::Schedule { (fact("Fencing token", holder.stat.czxid.0)) }
             }
             @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeRole::Waits).map(|entry| entry.stat.ctime).min() {
                 (fact("Longest wait", duration(request.now_ms.saturating_sub(oldest))))
@@ -202,11 +221,11 @@ fn style(role: RecipeRole) -> (&'static str, &'static str) {
         RecipeRole::Leads => ("good", "leading"),
         RecipeRole::Waits => ("warn", "waiting"),
         RecipeRole::Member => ("info", "present"),
-        RecipeRole::Taken => ("good", "taken"),
+        RecipeRole::Taken | RecipeRole::Running => ("good", role.name()),
         RecipeRole::Draining | RecipeRole::Retrying => ("warn", role.name()),
-        RecipeRole::Delayed => ("info", role.name()),
+        RecipeRole::Delayed | RecipeRole::Next => ("info", role.name()),
         RecipeRole::Done | RecipeRole::Cancelled => ("", role.name()),
-        RecipeRole::Failed => ("bad", role.name()),
+        RecipeRole::Failed | RecipeRole::Interrupted | RecipeRole::Missed => ("bad", role.name()),
         RecipeRole::DeadLetter => ("bad", "in dead letters"),
     }
 }

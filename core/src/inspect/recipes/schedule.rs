@@ -1,0 +1,90 @@
+//! Interprets the status of a schedule. The recipes' `schedule::ScheduleStatus` specifies its format.
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::RecipeRole;
+use crate::inspect::text::duration;
+
+#[derive(Deserialize)]
+pub(super) struct StoredSchedule {
+    schedule: String,
+    time_zone: Option<String>,
+    next: String,
+    started: u64,
+    missed: u64,
+    history: Vec<StoredTick>,
+}
+
+#[derive(Deserialize)]
+struct StoredTick {
+    scheduled: String,
+    ticks: u64,
+    outcome: String,
+    runner: String,
+    recorded: String,
+    ended: Option<String>,
+    message: String,
+}
+
+/// The next tick, or a record of the history.
+pub(super) struct TickSummary {
+    pub(super) role: RecipeRole,
+    /// The time of the tick, as text.
+    pub(super) scheduled: Bytes,
+    /// When the record was made, in milliseconds since the Unix epoch.
+    pub(super) recorded_ms: Option<i64>,
+    pub(super) details: String,
+}
+
+/// Returns whether `data` starts like the status of a schedule.
+pub fn is_schedule_status(data: &[u8]) -> bool {
+    data.starts_with(br#"{"schedule":"#)
+}
+
+impl StoredSchedule {
+    pub(super) fn parse(data: &[u8]) -> Option<Self> {
+        is_schedule_status(data).then(|| serde_json::from_slice(data).ok()).flatten()
+    }
+
+    /// Returns the next tick, followed by the history from newest to oldest.
+    pub(super) fn into_ticks(self, now_ms: i64) -> Vec<TickSummary> {
+        let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
+        let due = match unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms)) {
+            Some(ahead_ms) if ahead_ms < 0 => format!(", overdue by {}", duration(ahead_ms.saturating_neg())),
+            Some(ahead_ms) => format!(", due in {}", duration(ahead_ms)),
+            None => String::new(),
+        };
+        let details = format!("{}{zone}{due}; {} started, {} missed", self.schedule, self.started, self.missed);
+        let next = TickSummary { role: RecipeRole::Next, scheduled: self.next.into(), recorded_ms: None, details };
+        std::iter::once(next).chain(self.history.into_iter().rev().map(StoredTick::into_summary)).collect()
+    }
+}
+
+impl StoredTick {
+    fn into_summary(self) -> TickSummary {
+        let role = match self.outcome.as_str() {
+            "running" => RecipeRole::Running,
+            "succeeded" => RecipeRole::Done,
+            "replaced" => RecipeRole::Cancelled,
+            "interrupted" => RecipeRole::Interrupted,
+            "missed" => RecipeRole::Missed,
+            _ => RecipeRole::Failed,
+        };
+        let recorded_ms = unix_ms(&self.recorded);
+        let took = recorded_ms.zip(self.ended.as_deref().and_then(unix_ms));
+        let took = took.map(|(began, ended)| format!(", took {}", duration(ended - began))).unwrap_or_default();
+        let subject = match (role, self.ticks) {
+            (RecipeRole::Missed, 1) => "1 tick".to_owned(),
+            (RecipeRole::Missed, ticks) => format!("{ticks} ticks"),
+            _ => format!("on {}{took}", self.runner),
+        };
+        let details = if self.message.is_empty() { subject } else { format!("{subject}: {}", self.message) };
+        TickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details }
+    }
+}
+
+fn unix_ms(text: &str) -> Option<i64> {
+    text.parse().ok().map(Timestamp::as_millisecond)
+}

@@ -1,0 +1,31 @@
+//! Tests the recipe pages with raw HTTP requests.
+
+use menagerie_core::wire::CreateMode;
+
+use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents};
+
+const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2027-01-04T00:00:00Z","started":0,"missed":3,
+    "history":[{"scheduled":"2027-01-01T00:00:00Z","ticks":3,"outcome":"missed","runner":"host-7",
+    "recorded":"2027-01-03T12:00:00Z","ended":null,"message":"the starting deadline passed"}]}"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
+    let console = ConsoleServer::start("").await;
+    let client = console.client().await;
+    create_with_parents(&client, "/report", STATUS, CreateMode::Persistent).await;
+    create_with_parents(&client, &format!("/pool/{:032x}", 1), "holder", CreateMode::Ephemeral).await;
+    for prefix in [format!("/report/runners/{CONTENDER_PREFIX}-latch-"), format!("/pool-__lock__/{:032x}__lock__", 2)] {
+        create_with_parents(&client, &prefix, "host-7", CreateMode::EphemeralSequential).await;
+    }
+    let get = |page: &str| console.send("GET", page, "Host: localhost\r\n", "");
+    let list = get("recipes");
+    for text in ["schedule · 1", "semaphore · 1", "1 leading", "1 holding", "1 waiting"] {
+        assert!(list.contains(text), "{text}: {list}");
+    }
+    for text in ["election · ", "group · ", "lock · "] {
+        assert!(!list.contains(text), "{text}: {list}");
+    }
+    let page = get("recipe?path=/report");
+    assert!(page.contains("@daily in UTC") && page.contains("3 ticks: the starting deadline passed"), "{page}");
+    console.server.stop().await;
+}

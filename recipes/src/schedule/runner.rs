@@ -1,0 +1,305 @@
+//! A runner: waits for the leadership, and then starts and records the ticks.
+
+use std::convert::Infallible;
+use std::future::pending;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use menagerie_core::client::{Client, MultiOutcome, Version};
+use menagerie_core::wire::path;
+use tracing::{Instrument, debug, debug_span, warn};
+
+use super::clock::{TickClock, elapsed};
+use super::config::{Overlap, Schedule};
+use super::runs::{ActiveRuns, EndedRun};
+use super::status::{ScheduleStatus, TickOutcome};
+use super::tick::Tick;
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::{self, ResettingBackoff};
+use crate::common::shutdown::ShutdownSignal;
+use crate::execution::attempt::run_attempt;
+use crate::execution::error::HandlerError;
+use crate::guard::fence::FencingToken;
+use crate::guard::held::{HeldResource, HoldOptions};
+use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::protected::LockNaming;
+use crate::session::ambient;
+use crate::session::binding::next_session;
+use crate::wait_queue::queue::WaitQueue;
+
+const RECIPE: &str = "schedule";
+
+/// The maximum number of active runs under [`Overlap::Allow`].
+const MAX_ACTIVE_RUNS: usize = 100;
+
+/// How often a tick is started at most, so that a tick that crashes its process cannot block the schedule.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// The maximum number of missed ticks that are counted between two writes, so that the task yields after a long outage.
+const MAX_MISSED_PER_STEP: usize = 10_000;
+
+impl Schedule {
+    /// Joins the runners, and calls `handler` for each tick while this process is the leader.
+    ///
+    /// An error or a panic of the handler's future is recorded, and the schedule continues. So it does after a session
+    /// expiry. Handlers run in the calling task, so they must not block.
+    ///
+    /// # Errors
+    /// - [`Error::Malformed`] or [`Error::ForeignNames`] if the path is used for something else.
+    /// - [`Error::Client`] if the client was closed or the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the active runs and leaves the queue in the background.
+    pub async fn run<F, W>(&self, handler: F) -> Result<Infallible, Error>
+    where
+        F: FnMut(Tick) -> W,
+        W: Future<Output = Result<(), HandlerError>> + Send,
+    {
+        self.run_until(pending(), handler).await?;
+        pending().await
+    }
+
+    /// Like [`Schedule::run`], but starts no more ticks once `shutdown` resolves. It then waits for the active runs,
+    /// records them, and hands over to the next runner.
+    pub async fn run_until<F, W>(
+        &self,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+        mut handler: F,
+    ) -> Result<(), Error>
+    where
+        F: FnMut(Tick) -> W,
+        W: Future<Output = Result<(), HandlerError>> + Send,
+    {
+        let shutdown = ShutdownSignal::from_future(shutdown);
+        let selected = shutdown.run_until_requested(ambient::select(self.client.clone(), &self.path)).await;
+        let Some(client) = selected.transpose()? else { return Ok(()) };
+        let mut session = client.bind_session();
+        let mut backoff = ResettingBackoff::new();
+        loop {
+            let ended = Box::pin(self.run_term(&session, &shutdown, &mut handler)).await;
+            match ended {
+                Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_requested() => return Ok(()),
+                Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
+                    session = next_session(&client)?;
+                }
+                Err(Error::Lost { loss, .. }) => {
+                    debug!(path = self.path, %loss, "runner znode lost; rejoining");
+                    shutdown.run_until_requested(backoff.pause()).await;
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Waits for the leadership, and leads until it is lost. Returns `Ok` on shutdown.
+    async fn run_term<F, W>(&self, session: &Client, shutdown: &ShutdownSignal, handler: &mut F) -> Result<(), Error>
+    where
+        F: FnMut(Tick) -> W,
+        W: Future<Output = Result<(), HandlerError>> + Send,
+    {
+        let Some(held) = shutdown.run_until_requested(self.campaign(session)).await.transpose()? else { return Ok(()) };
+        let mut runs = ActiveRuns::new(self.stop_grace);
+        let term = LeaderTerm { schedule: self, held, shutdown, clock: TickClock::new(self.manual_clock.clone()) };
+        let ended = tokio::select! {
+            biased;
+            loss = term.held.lost() => Err(Error::lost(&self.path, loss)),
+            ended = term.lead(&mut runs, handler) => ended,
+        };
+        runs.stop_all().await;
+        if let Err(error) = term.held.release().await {
+            debug!(path = self.path, %error, "cannot release the schedule's leadership");
+        }
+        ended
+    }
+
+    async fn campaign(&self, session: &Client) -> Result<HeldResource, Error> {
+        let queue = WaitQueue {
+            client: session.clone(),
+            directory: path::join(&self.path, "runners"),
+            naming: LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
+            payload: Bytes::from(self.id.clone()),
+            // The status must outlive all runners, or the ticks of an outage would not be reported.
+            parents: ParentPolicy::Persistent,
+            recipe: RECIPE,
+        };
+        let mut entry = queue.enqueue().await?;
+        entry.wait_turn().await?;
+        Ok(entry.into_held(HoldOptions { loss_policy: self.loss_policy, ..HoldOptions::new(RECIPE) }))
+    }
+
+    /// Records the ticks that can no longer start at `now`. If the next tick can start, returns the tick after it.
+    fn skip_missed(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Option<Timestamp>, Error> {
+        for _ in 0..MAX_MISSED_PER_STEP {
+            if status.next > now {
+                break;
+            }
+            let following = self.next_after(status.next)?;
+            let reason = if self.starting_deadline.is_some_and(|deadline| elapsed(status.next, now) > deadline) {
+                "the starting deadline passed"
+            } else if following <= now {
+                "a later tick was already due"
+            } else {
+                return Ok(Some(following));
+            };
+            status.miss_next(following, &self.id, now, reason);
+        }
+        Ok(None)
+    }
+
+    /// Adopts the status that the previous leader left. Returns the ticks to start again.
+    fn take_over(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Vec<Timestamp>, Error> {
+        status.schedule.clone_from(&self.expression);
+        status.time_zone = self.time_zone.iana_name().map(str::to_owned);
+        status.next = self.next_after(status.handled_until)?;
+        let mut restarts = Vec::new();
+        for record in status.history.iter_mut().filter(|record| record.outcome == TickOutcome::Running) {
+            warn!(path = self.path, tick = %record.scheduled, runner = record.runner, "scheduled run was interrupted");
+            if self.retry_interrupted && record.attempts < MAX_ATTEMPTS {
+                record.runner.clone_from(&self.id);
+                record.attempts += 1;
+                record.recorded = now;
+                restarts.push(record.scheduled);
+            } else {
+                record.outcome = TickOutcome::Interrupted;
+            }
+        }
+        Ok(restarts)
+    }
+
+    fn record_end(&self, status: &mut ScheduleStatus, (scheduled, result): EndedRun, now: Timestamp) {
+        match result {
+            Some(Ok(())) => status.finish(scheduled, TickOutcome::Succeeded, "", now),
+            Some(Err(error)) => {
+                warn!(path = self.path, tick = %scheduled, error = error.message(), "scheduled run failed");
+                status.finish(scheduled, TickOutcome::Failed, error.message(), now);
+            }
+            None => status.finish(scheduled, TickOutcome::Replaced, "", now),
+        }
+    }
+}
+
+/// One leadership of a runner. Every write of the status is fenced, so the leader is its only writer.
+struct LeaderTerm<'s> {
+    schedule: &'s Schedule,
+    held: HeldResource,
+    shutdown: &'s ShutdownSignal,
+    clock: TickClock,
+}
+
+impl LeaderTerm<'_> {
+    /// Starts and records ticks. Returns `Ok` once shutdown is requested and all runs are recorded.
+    async fn lead<'a, F, W>(&self, runs: &mut ActiveRuns<'a>, handler: &mut F) -> Result<(), Error>
+    where
+        F: FnMut(Tick) -> W,
+        W: Future<Output = Result<(), HandlerError>> + Send + 'a,
+    {
+        let schedule = self.schedule;
+        // No sync is needed: the server has shown that the previous leader's znode is gone, which follows its writes.
+        let stored = ScheduleStatus::read(self.held.client(), &schedule.path).await?;
+        let now = self.now().await?;
+        let mut status = stored.unwrap_or_else(|| ScheduleStatus::starting_at(now));
+        let restarts = schedule.take_over(&mut status, now)?;
+        status.trim(schedule.history);
+        let mut token = self.write(&status).await?;
+        for scheduled in restarts {
+            self.start(runs, handler, scheduled, token)?;
+            // Each run needs a token of its own.
+            token = runs.during(self.write(&status)).await?;
+        }
+        loop {
+            let now = runs.during(self.now()).await?;
+            let before = status.clone();
+            for ended in runs.take_ended() {
+                schedule.record_end(&mut status, ended, now);
+            }
+            let (active, is_draining) = (runs.count(), self.shutdown.is_requested());
+            let following = schedule.skip_missed(&mut status, now)?;
+            let capacity = if schedule.overlap == Overlap::Allow { MAX_ACTIVE_RUNS } else { 1 };
+            let starting = following.filter(|_| active < capacity && !is_draining);
+            if let Some(following) = starting {
+                status.start_next(following, &schedule.id, now);
+            }
+            if status != before {
+                status.trim(schedule.history);
+                let token = runs.during(self.write(&status)).await?;
+                if status.missed > before.missed {
+                    let count = status.missed - before.missed;
+                    warn!(path = schedule.path, first = %before.next, count, "scheduled ticks were missed");
+                }
+                if starting.is_some() {
+                    self.start(runs, handler, status.handled_until, token)?;
+                }
+            } else if is_draining && active == 0 {
+                return Ok(());
+            } else if following.is_some() && schedule.overlap == Overlap::Replace && !is_draining {
+                runs.stop_all().await;
+            } else {
+                runs.wait_for_end_or(self.sleep(now, following.unwrap_or(status.next), is_draining)).await;
+            }
+        }
+    }
+
+    async fn now(&self) -> Result<Timestamp, Error> {
+        match self.clock.now(self.held.client(), path::parent(self.held.path())).await {
+            Err(Error::Client(error)) if error.is_no_node() => {
+                Err(Error::lost(self.held.path(), LossReason::NodeDeleted))
+            }
+            now => now,
+        }
+    }
+
+    /// Sleeps until `time`, or until a shutdown begins.
+    async fn sleep(&self, now: Timestamp, time: Timestamp, is_draining: bool) {
+        tokio::select! {
+            biased;
+            () = self.shutdown.requested(), if !is_draining => {}
+            () = self.clock.sleep(now, time) => {}
+        }
+    }
+
+    /// Stores `status`, and returns the zxid of the write.
+    async fn write(&self, status: &ScheduleStatus) -> Result<FencingToken, Error> {
+        let data = status.encode()?;
+        let outcomes = loop {
+            match self.held.fenced().set_data(&self.schedule.path, data.clone(), Version::Any).commit().await {
+                // The write is idempotent, so it is safe to retry.
+                Err(Error::Client(error)) if error.is_retryable() => retry::pause_after(&error).await,
+                written => break written?,
+            }
+        };
+        match outcomes.first() {
+            Some(MultiOutcome::Set { stat }) => Ok(stat.mzxid.into()),
+            _ => Err(Error::Malformed { path: self.schedule.path.clone(), detail: "expected a Stat in the reply" }),
+        }
+    }
+
+    fn start<'a, F, W>(
+        &self,
+        runs: &mut ActiveRuns<'a>,
+        handler: &mut F,
+        scheduled: Timestamp,
+        token: FencingToken,
+    ) -> Result<(), Error>
+    where
+        F: FnMut(Tick) -> W,
+        W: Future<Output = Result<(), HandlerError>> + Send + 'a,
+    {
+        // The process may have been paused since the tick was recorded.
+        if !self.held.is_valid() {
+            return Err(Error::lost(self.held.path(), self.held.lost().loss().unwrap_or(LossReason::DeadlinePassed)));
+        }
+        let work = handler(Tick {
+            client: self.held.client().clone(),
+            path: self.schedule.path.clone(),
+            runner_path: self.held.path().to_owned(),
+            scheduled,
+            token,
+            lost: self.held.lost(),
+            stop: runs.stop_signal(),
+            shutdown: self.shutdown.clone(),
+        });
+        let span = debug_span!("schedule.run", path = self.schedule.path, tick = %scheduled, token = token.number());
+        runs.start(scheduled, Box::pin(run_attempt(self.schedule.timeout, work).instrument(span)));
+        Ok(())
+    }
+}

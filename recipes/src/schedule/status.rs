@@ -1,0 +1,170 @@
+//! The stored state of a schedule: its position, its totals and its history.
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use menagerie_core::client::Client;
+use serde::{Deserialize, Serialize};
+
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+
+/// The maximum length of a runner's id and of an error message, in bytes.
+const MAX_TEXT_BYTES: usize = 200;
+
+/// The state of a schedule, as its leader last wrote it.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// if let Some(status) = menagerie_recipes::Schedule::at("/report", "@daily")?.status().await? {
+///     println!("next at {}; {} missed so far", status.next, status.missed);
+/// }
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScheduleStatus {
+    // The shell and the console recognise a schedule by this field, which must come first.
+    /// The cron expression.
+    pub schedule: String,
+    /// The IANA name of the time zone, if it has one.
+    pub time_zone: Option<String>,
+    /// The time up to which every tick has been started or recorded as missed.
+    pub handled_until: Timestamp,
+    /// The next tick. It is in the past while it waits for an earlier run, or while no runner is alive.
+    pub next: Timestamp,
+    /// The number of ticks that have ever been started.
+    pub started: u64,
+    /// The number of ticks that have ever been missed.
+    pub missed: u64,
+    /// The most recent records, oldest first.
+    pub history: Vec<TickRecord>,
+}
+
+/// The record of one run, or of consecutive ticks that were missed for the same reason.
+///
+/// ```
+/// use menagerie_recipes::schedule::TickRecord;
+/// fn describe(record: &TickRecord) -> String {
+///     format!("{} on {}: {:?} {}", record.scheduled, record.runner, record.outcome, record.message)
+/// }
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TickRecord {
+    /// The time of the tick, or of the first missed tick.
+    pub scheduled: Timestamp,
+    /// The number of ticks that the record covers. It is 1 for a run.
+    pub ticks: u64,
+    /// The state of the run, or `Missed`.
+    pub outcome: TickOutcome,
+    /// The id of the runner that started the run, or that found the ticks missed.
+    pub runner: String,
+    /// How often the run was started.
+    pub attempts: u32,
+    /// When the run was last started, or the ticks were first found missed.
+    pub recorded: Timestamp,
+    /// When the run ended, if that is known.
+    pub ended: Option<Timestamp>,
+    /// The handler's error, or the reason why the ticks were missed. At most 200 bytes.
+    pub message: String,
+}
+
+/// The outcome of a tick.
+///
+/// ```
+/// use menagerie_recipes::schedule::{TickOutcome, TickRecord};
+/// fn needs_attention(record: &TickRecord) -> bool {
+///     !matches!(record.outcome, TickOutcome::Running | TickOutcome::Succeeded)
+/// }
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum TickOutcome {
+    /// The run has started. If its runner has died, the record stays like this until there is a new leader.
+    Running,
+    /// The handler returned `Ok`.
+    Succeeded,
+    /// The handler returned an error, panicked or timed out.
+    Failed,
+    /// The run was stopped for a later tick, under [`Overlap::Replace`](super::Overlap::Replace).
+    Replaced,
+    /// The runner died or lost the leadership. The handler may have done none, some or all of its work.
+    Interrupted,
+    /// The tick was never started.
+    Missed,
+}
+
+impl ScheduleStatus {
+    pub(super) fn starting_at(now: Timestamp) -> Self {
+        let (schedule, history) = (String::new(), Vec::new());
+        ScheduleStatus { schedule, time_zone: None, handled_until: now, next: now, started: 0, missed: 0, history }
+    }
+
+    pub(super) async fn read(client: &Client, path: &str) -> Result<Option<Self>, Error> {
+        match until_answered(|| client.get_data(path)).await {
+            Ok((data, _)) if data.is_empty() => Ok(None),
+            Ok((data, _)) => serde_json::from_slice(&data).map(Some).map_err(|_| Error::Malformed {
+                path: path.to_owned(),
+                detail: "expected the status of a schedule; give the schedule a path of its own",
+            }),
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) fn encode(&self) -> Result<Bytes, Error> {
+        let json = serde_json::to_vec(self);
+        json.map(Bytes::from).map_err(|error| Error::Invalid(format!("cannot encode the schedule's status: {error}")))
+    }
+
+    /// Records the next tick as started, and moves on to `following`.
+    pub(super) fn start_next(&mut self, following: Timestamp, runner: &str, now: Timestamp) {
+        self.history.push(TickRecord { attempts: 1, ..self.next_record(TickOutcome::Running, runner, now) });
+        self.started += 1;
+        (self.handled_until, self.next) = (self.next, following);
+    }
+
+    /// Records the next tick as missed, and moves on to `following`.
+    pub(super) fn miss_next(&mut self, following: Timestamp, runner: &str, now: Timestamp, reason: &str) {
+        if let Some(last) = self.history.last_mut()
+            && last.outcome == TickOutcome::Missed
+            && last.message == reason
+        {
+            last.ticks += 1;
+        } else {
+            let message = reason.to_owned();
+            self.history.push(TickRecord { message, ..self.next_record(TickOutcome::Missed, runner, now) });
+        }
+        self.missed += 1;
+        (self.handled_until, self.next) = (self.next, following);
+    }
+
+    fn next_record(&self, outcome: TickOutcome, runner: &str, recorded: Timestamp) -> TickRecord {
+        let (runner, message) = (runner.to_owned(), String::new());
+        TickRecord { scheduled: self.next, ticks: 1, outcome, runner, attempts: 0, recorded, ended: None, message }
+    }
+
+    /// Records the end of the run of the tick `scheduled`.
+    pub(super) fn finish(&mut self, scheduled: Timestamp, outcome: TickOutcome, message: &str, now: Timestamp) {
+        if let Some(record) = self.history.iter_mut().find(|record| record.scheduled == scheduled) {
+            (record.outcome, record.ended, record.message) = (outcome, Some(now), shorten(message));
+        }
+    }
+
+    /// Removes the oldest records beyond `limit`. Records of active runs are kept and not counted.
+    pub(super) fn trim(&mut self, limit: usize) {
+        let is_final = |record: &TickRecord| record.outcome != TickOutcome::Running;
+        let mut excess = self.history.iter().filter(|record| is_final(record)).count().saturating_sub(limit);
+        self.history.retain(|record| {
+            let is_removed = excess > 0 && is_final(record);
+            excess -= usize::from(is_removed);
+            !is_removed
+        });
+    }
+}
+
+/// Truncates `text`, and replaces control characters, which take up to six bytes each in JSON.
+pub(super) fn shorten(text: &str) -> String {
+    text[..text.floor_char_boundary(MAX_TEXT_BYTES)].replace(char::is_control, " ")
+}

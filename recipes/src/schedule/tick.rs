@@ -1,0 +1,80 @@
+//! The context that a schedule passes to its handler.
+
+use jiff::Timestamp;
+use menagerie_core::client::Client;
+use tokio::time::Instant;
+
+use crate::common::shutdown::ShutdownSignal;
+use crate::guard::fence::{FencedMulti, FencingToken};
+use crate::guard::monitor::{LossSignal, valid_until};
+
+/// One run of a schedule: its time, its fencing token, and the signals that tell it to stop.
+///
+/// ```
+/// use menagerie_recipes::{HandlerError, schedule::Tick};
+/// async fn handle(tick: Tick) -> Result<(), HandlerError> {
+///     tick.fenced().set_data("/last-report", tick.scheduled().to_string(), -1).commit().await?;
+///     Ok(())
+/// }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Tick {
+    pub(super) client: Client,
+    pub(super) path: String,
+    pub(super) runner_path: String,
+    pub(super) scheduled: Timestamp,
+    pub(super) token: FencingToken,
+    pub(super) lost: LossSignal,
+    pub(super) stop: ShutdownSignal,
+    pub(super) shutdown: ShutdownSignal,
+}
+
+impl Tick {
+    /// Returns the time at which the tick was due. The run starts at that time or later.
+    pub fn scheduled(&self) -> Timestamp {
+        self.scheduled
+    }
+
+    /// Returns `<path>@<scheduled time>`, for use as an [idempotency key](crate::master_worker::Submit::key).
+    pub fn key(&self) -> String {
+        format!("{}@{}", self.path, self.scheduled)
+    }
+
+    /// Returns the run's fencing token, which is higher than that of every run that started earlier.
+    pub fn token(&self) -> FencingToken {
+        self.token
+    }
+
+    /// Starts a multi that is applied only if this runner is still the leader.
+    pub fn fenced(&self) -> FencedMulti {
+        FencedMulti::new(&self.client, [self.runner_path.as_str()])
+    }
+
+    /// Returns a handle that is [bound](Client::bind_session) to the leader's session.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns a future that resolves when this runner is no longer the leader.
+    pub fn lost(&self) -> LossSignal {
+        self.lost.clone()
+    }
+
+    /// Returns the time until which the leader's session stays alive. See [`crate::HeldResource::valid_until`].
+    pub fn valid_until(&self) -> Option<Instant> {
+        valid_until(&self.client)
+    }
+
+    /// Returns a future that resolves when the run must stop, because it is replaced or the leadership has ended.
+    ///
+    /// The handler's future is dropped after the [grace period](super::Schedule::stop_grace).
+    pub fn stop_requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.stop.requested()
+    }
+
+    /// Returns a future that resolves when the runner is [shutting down](super::Schedule::run_until). The runner waits
+    /// for the handler to return.
+    pub fn shutdown_requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.shutdown.requested()
+    }
+}

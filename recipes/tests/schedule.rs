@@ -1,0 +1,341 @@
+//! Tests `Schedule`: daylight saving, policies, failures, and a year of ticks in virtual time.
+
+use std::collections::BTreeMap;
+use std::future::{pending, ready};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::OpCode;
+use menagerie_recipes::master_worker::TaskClient;
+use menagerie_recipes::schedule::{Overlap, ScheduleStatus, Tick, TickOutcome, TimeZone, Timestamp};
+use menagerie_recipes::{Error, HandlerError, Schedule};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+
+use crate::support::{
+    ProxyFault, TestResult, TestService, eventually, lock_ignoring_poison, soon, start_with_client, start_with_proxy,
+    wait_for_children, wait_for_fault,
+};
+
+/// The rules of Europe/Berlin, which need no time zone database. In 2027 they change on 28 March and 31 October.
+const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
+
+/// 2027-01-01T00:00:00Z in seconds.
+const START: i64 = 1_798_761_600;
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::constant(START + seconds, 0)
+}
+
+type Runners = JoinSet<Result<(), Error>>;
+
+/// A run that ends when the test sends its result.
+type PendingRun = (Tick, oneshot::Sender<Result<(), HandlerError>>);
+
+/// A schedule that ticks at the start of every hour of a manual clock.
+struct Hourly {
+    schedule: Schedule,
+    clock: watch::Sender<Timestamp>,
+    started: (mpsc::Sender<PendingRun>, mpsc::Receiver<PendingRun>),
+    runners: Runners,
+}
+
+impl Hourly {
+    async fn start(service: &TestService, client: &Client, options: fn(Schedule) -> Schedule) -> TestResult<Self> {
+        let (clock, time) = watch::channel(at(0));
+        let schedule = options(Schedule::at(service.path("hourly"), "@hourly")?.on(client).manual_clock(time));
+        let mut hourly = Hourly { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
+        hourly.add_runner(pending());
+        hourly.outcomes(&[]).await?;
+        Ok(hourly)
+    }
+
+    fn add_runner(&mut self, shutdown: impl Future<Output = ()> + Send + 'static) {
+        let (schedule, started) = (self.schedule.clone(), self.started.0.clone());
+        let handler = move |tick: Tick| {
+            let (finish, finished) = oneshot::channel();
+            drop(started.try_send((tick, finish)));
+            async move { finished.await.unwrap_or(Ok(())) }
+        };
+        self.runners.spawn(async move { schedule.run_until(shutdown, handler).await });
+    }
+
+    async fn next_run(&mut self) -> TestResult<PendingRun> {
+        Ok(soon("a run starts", self.started.1.recv()).await?.ok_or("the channel is closed")?)
+    }
+
+    async fn run_at(&mut self, seconds: i64) -> TestResult<PendingRun> {
+        self.clock.send_replace(at(seconds));
+        self.next_run().await
+    }
+
+    /// Waits until the history has exactly these outcomes.
+    async fn outcomes(&self, expected: &[TickOutcome]) -> TestResult<ScheduleStatus> {
+        let is_expected =
+            |status: &ScheduleStatus| status.history.iter().map(|record| &record.outcome).eq(expected.iter());
+        wait_for_status(&self.schedule, is_expected).await
+    }
+}
+
+async fn wait_for_status(schedule: &Schedule, wanted: impl Fn(&ScheduleStatus) -> bool) -> TestResult<ScheduleStatus> {
+    let read = || async { TestResult::Ok(schedule.status().await?) };
+    let status = eventually("the status changes", read, |status| status.as_ref().is_some_and(&wanted)).await?;
+    Ok(status.ok_or("no status")?)
+}
+
+#[test]
+fn ticks_at_daylight_saving_changes_follow_the_documented_rules() -> TestResult {
+    let table = [
+        ("30 2 * * *", "2027-03-27T12:00:00Z", ["03-28 01:00", "03-29 00:30", "03-30 00:30"]),
+        ("30 2,14 * * *", "2027-03-27T20:00:00Z", ["03-28 01:00", "03-28 12:30", "03-29 00:30"]),
+        ("30 * * * *", "2027-03-28T00:00:00Z", ["03-28 00:30", "03-28 01:30", "03-28 02:30"]),
+        ("30 2 * * *", "2027-10-30T12:00:00Z", ["10-31 00:30", "11-01 01:30", "11-02 01:30"]),
+        ("30 * * * *", "2027-10-31T00:00:00Z", ["10-31 00:30", "10-31 01:30", "10-31 02:30"]),
+    ];
+    for (expression, from, expected) in table {
+        let schedule = Schedule::at("/s", expression)?.time_zone(TimeZone::posix(BERLIN)?);
+        let mut time: Timestamp = from.parse()?;
+        for tick in expected {
+            time = schedule.next_after(time)?;
+            assert_eq!(time.strftime("%m-%d %H:%M").to_string(), tick, "{expression} from {from}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn invalid_expressions_are_rejected_at_once() {
+    for expression in ["", "* * *", "61 * * * *", "0 0 30 2 *", "@reboot"] {
+        assert!(matches!(Schedule::at("/s", expression), Err(Error::Invalid(_))), "{expression}");
+    }
+}
+
+#[tokio::test]
+async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
+    use TickOutcome::{Failed, Missed, Running};
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let (first, finish) = hourly.run_at(HOUR).await?;
+    hourly.clock.send_replace(at(4 * HOUR));
+    assert_eq!(hourly.outcomes(&[Running, Missed]).await?.missed, 2);
+    drop(finish.send(Err("disk full".into())));
+    let (second, _finish) = hourly.next_run().await?;
+    assert!(second.scheduled() == at(4 * HOUR) && second.token() > first.token());
+    assert_eq!(hourly.outcomes(&[Failed, Missed, Running]).await?.history[0].message, "disk full");
+    Ok(())
+}
+
+#[tokio::test]
+async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
+    use TickOutcome::{Running, Succeeded};
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule.overlap(Overlap::Allow).history(1)).await?;
+    let _first = hourly.run_at(HOUR).await?;
+    for hour in [2, 3] {
+        drop(hourly.run_at(hour * HOUR).await?);
+        hourly.outcomes(&[Running, Succeeded]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn replace_waits_for_the_stopped_run() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let options = |schedule: Schedule| schedule.overlap(Overlap::Replace).stop_grace(Duration::from_hours(1));
+    let mut hourly = Hourly::start(&service, &client, options).await?;
+    let (first, finish) = hourly.run_at(HOUR).await?;
+    hourly.clock.send_replace(at(2 * HOUR));
+    soon("the first run is asked to stop", first.stop_requested()).await?;
+    hourly.outcomes(&[TickOutcome::Running]).await?;
+    assert!(finish.send(Ok(())).is_ok(), "the handler lives during the grace period");
+    let _second = hourly.next_run().await?;
+    hourly.outcomes(&[TickOutcome::Replaced, TickOutcome::Running]).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_mins(1));
+    let mut hourly = Hourly::start(&service, &client, options).await?;
+    hourly.clock.send_replace(at(HOUR + 61));
+    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    hourly.runners.shutdown().await;
+    hourly.clock.send_replace(at(HOUR));
+    hourly.add_runner(pending());
+    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    assert_eq!(hourly.run_at(2 * HOUR + 60).await?.0.scheduled(), at(2 * HOUR));
+    Ok(())
+}
+
+#[tokio::test]
+async fn lost_reply_starts_the_tick_once() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    drop(hourly.run_at(HOUR).await?);
+    wait_for_fault(&proxy).await?;
+    assert_eq!(hourly.outcomes(&[TickOutcome::Succeeded]).await?.started, 1);
+    assert!(hourly.started.1.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, Schedule::retry_interrupted).await?;
+    let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
+    hourly.clock.send_replace(at(HOUR));
+    let mut names = Vec::new();
+    for _ in 0..3 {
+        let (tick, mut finish) = hourly.next_run().await?;
+        names.push(tasks.submit_raw("report", "").key(tick.key()).await?.name().to_owned());
+        let [runner] = &service.children(&service.path("hourly/runners")).await?[..] else {
+            return Err("expected one runner".into());
+        };
+        client.delete(&service.path(&format!("hourly/runners/{runner}")), -1).await?;
+        soon("the handler is dropped", finish.closed()).await?;
+        assert!(tick.fenced().check("/", -1).commit().await.is_err());
+    }
+    assert_eq!(hourly.outcomes(&[TickOutcome::Interrupted]).await?.history[0].attempts, 3);
+    assert!(names.iter().all(|name| *name == names[0]));
+    Ok(())
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    let (stop, stopped) = oneshot::channel::<()>();
+    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let (tick, finish) = hourly.run_at(HOUR).await?;
+    drop(stop);
+    soon("the handler sees the shutdown", tick.shutdown_requested()).await?;
+    hourly.clock.send_replace(at(2 * HOUR));
+    drop(finish);
+    soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
+    assert_eq!(hourly.outcomes(&[TickOutcome::Succeeded]).await?.next, at(2 * HOUR));
+    assert!(service.children(&service.path("hourly/runners")).await?.is_empty());
+    Ok(())
+}
+
+/// The three processes of the year-long test. Their clocks differ by up to 40 minutes.
+struct Fleet {
+    service: TestService,
+    schedule: Schedule,
+    clocks: [watch::Sender<Timestamp>; 3],
+    processes: [Option<(Client, Runners)>; 3],
+    /// The tick and the fencing token of every call of a handler.
+    calls: Arc<Mutex<Vec<(Timestamp, i64)>>>,
+}
+
+impl Fleet {
+    fn set_time(&self, seconds: i64) {
+        for (clock, skew) in self.clocks.iter().zip([-1200, 0, 1200]) {
+            clock.send_replace(at(seconds + skew));
+        }
+    }
+
+    /// Starts the processes that are not running, in an order that depends on `day`.
+    async fn restart(&mut self, day: usize) -> TestResult {
+        for index in [day % 3, (day + 1) % 3, (day + 2) % 3] {
+            if self.processes[index].is_some() {
+                continue;
+            }
+            let client = self.service.client().await?;
+            let schedule = self.schedule.clone().on(&client).id(index.to_string());
+            let (schedule, calls) = (schedule.manual_clock(self.clocks[index].subscribe()), Arc::clone(&self.calls));
+            let handler = move |tick: Tick| {
+                lock_ignoring_poison(&calls).push((tick.scheduled(), tick.token().number()));
+                let hangs = is_hanging(tick.scheduled());
+                async move { if hangs { pending().await } else { Ok::<(), HandlerError>(()) } }
+            };
+            let mut task = JoinSet::new();
+            task.spawn(async move { schedule.run_until(pending(), handler).await });
+            self.processes[index] = Some((client, task));
+        }
+        Ok(())
+    }
+
+    /// Ends the process's session from outside, and cancels its task.
+    async fn crash(&mut self, index: usize) -> TestResult {
+        if let Some((client, mut task)) = self.processes[index].take() {
+            self.service.expire(&client).await?;
+            task.shutdown().await;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the run of `tick` hangs until its process crashes.
+fn is_hanging(tick: Timestamp) -> bool {
+    (tick.as_second() - START) / DAY % 17 == 5
+}
+
+#[tokio::test]
+async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() -> TestResult {
+    let (service, observer) = start_with_client().await?;
+    let schedule = Schedule::at(service.path("nightly"), "30 2 * * *")?.time_zone(TimeZone::posix(BERLIN)?);
+    let schedule = schedule.on(&observer).history(8);
+    let (clocks, runners) = ([0; 3].map(|_| watch::Sender::new(at(0))), service.path("nightly/runners"));
+    let mut fleet =
+        Fleet { service, schedule: schedule.clone(), clocks, processes: [None, None, None], calls: Arc::default() };
+    fleet.restart(0).await?;
+    wait_for_status(&schedule, |_| true).await?;
+
+    // 02:30 in Berlin, computed without the parser. It does not exist on day 86, and occurs twice on day 303.
+    let tick_of = |day: i64| match day {
+        86 => at(day * DAY + HOUR),
+        87..=303 => at(day * DAY + HOUR / 2),
+        _ => at(day * DAY + 3 * HOUR / 2),
+    };
+    let mut records = BTreeMap::new();
+    for day in 0..365 {
+        // All processes are down for three days in every 50.
+        if (20..23).contains(&(day % 50)) {
+            for index in 0..3 {
+                fleet.crash(index).await?;
+            }
+            continue;
+        }
+        // Some crashes race with the tick, unless that tick is needed for a crash in the middle of a run.
+        fleet.set_time(day * DAY + 4 * HOUR);
+        if day % 7 == 3 && !is_hanging(tick_of(day)) {
+            fleet.crash(day as usize % 3).await?;
+        }
+        fleet.restart(day as usize).await?;
+        let status = wait_for_status(&schedule, |status| status.handled_until == tick_of(day)).await?;
+        if is_hanging(tick_of(day)) {
+            let is_called = || ready(Ok(lock_ignoring_poison(&fleet.calls).iter().any(|call| call.0 == tick_of(day))));
+            eventually("the handler is called", is_called, |is_called| *is_called).await?;
+            fleet.crash(status.history.last().ok_or("no record")?.runner.parse()?).await?;
+        }
+        let is_idle = |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != TickOutcome::Running);
+        let status = wait_for_status(&schedule, is_idle).await?;
+        records.extend(status.history.into_iter().map(|record| (record.scheduled, record)));
+    }
+    fleet.restart(0).await?;
+    wait_for_children(&fleet.service, &runners, 3).await?;
+
+    let status = wait_for_status(&schedule, |_| true).await?;
+    assert_eq!((status.started, status.missed), (365 - 21, 21));
+    let calls = lock_ignoring_poison(&fleet.calls).clone();
+    assert!(calls.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "ticks and tokens only increase");
+    let mut day = 0;
+    for record in records.values() {
+        assert_eq!(record.scheduled, tick_of(day), "the records leave no gap");
+        let was_called = calls.iter().any(|call| call.0 == record.scheduled);
+        match record.outcome {
+            TickOutcome::Succeeded => assert!(was_called && !is_hanging(record.scheduled), "{record:?}"),
+            TickOutcome::Interrupted => assert!(is_hanging(record.scheduled) || day % 7 == 3, "{record:?}"),
+            outcome => assert!(outcome == TickOutcome::Missed && !was_called, "{record:?}"),
+        }
+        day += record.ticks as i64;
+    }
+    assert_eq!(day, 365);
+    Ok(())
+}
