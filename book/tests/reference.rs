@@ -64,9 +64,9 @@ fn supported_keys_are_accepted_and_have_the_documented_defaults() -> Result {
 fn ignored_keys_cause_a_warning() -> Result {
     let page = page("zoo-cfg.md")?;
     let (_, ignored) = page.split_once("## Keys that are accepted").ok_or("no such section")?;
-    // The section mentions `nio.sessionlessCnxnTimeout` only as an exception.
+    let exceptions = ["nio.sessionlessCnxnTimeout", "netty.server.outstandingHandshake.limit"];
     let keys: Vec<&str> =
-        code_spans(ignored).filter(|key| is_key(key) && *key != "nio.sessionlessCnxnTimeout").collect();
+        code_spans(ignored).filter(|key| is_key(key) && !exceptions.contains(key)).collect();
     assert!(keys.len() > 25, "{keys:?}");
     let directory = tempfile::tempdir()?;
     for key in keys {
@@ -231,7 +231,7 @@ fn sample(key: &str) -> &'static str {
         }
         "audit.format" => "json",
         "session.secretFile" => "DIRECTORY/jaas.conf",
-        "session.secretMode" => "issue",
+        "session.secretMode" => "issue\nsession.secretFile=DIRECTORY/jaas.conf",
         "java.security.auth.login.config" => "DIRECTORY/jaas.conf\nPROVIDER",
         "authProvider.1" => "org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nUSERS",
         "sessionRequireClientSASLAuth" | "quorum.auth.enableSasl" => "true\nPROVIDER\nUSERS",

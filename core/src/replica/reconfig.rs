@@ -101,6 +101,13 @@ impl Replica {
         if let Some(error) = next.validation_error(self.config.multi_address) {
             return Err(ReconfigRejection::bad_arguments(error.to_string()));
         }
+        // This syntax is newer than ZooKeeper 3.9. Only its use in the current list shows that all members can read it.
+        if let (None, Some(id)) = (member_with_secure_port(current), member_with_secure_port(&next)) {
+            return Err(ReconfigRejection::bad_arguments(format!(
+                "server.{id} names a secure client port, which ZooKeeper 3.9 does not support in a member list: leave \
+                 it out, and set secureClientPort in that server's zoo.cfg"
+            )));
+        }
         self.peer.check_reconfig(&next).map_err(|reason| match reason {
             ProposeError::ReconfigInProgress => {
                 ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string())
@@ -181,11 +188,14 @@ fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
     let numbered = server.split_once('=').and_then(|(key, value)| Some((key.trim().strip_prefix("server.")?, value)));
     let (id, value) = numbered.ok_or("server.N=host:quorumPort:electionPort;clientPort")?;
     let id = id.parse().map_err(|_| "a number after `server.`")?;
-    let member: ConfiguredMember = value.trim().parse()?;
-    if member.client.is_none() {
-        return Err("a plaintext client port, such as ;2181 (-members does not need one)".to_owned());
-    }
-    Ok((id, member))
+    // ZooKeeper 3.9 requires a client port here, which a TLS-only member does not have. It accepts such a line in a
+    // full member list, so its members can read the result.
+    Ok((id, value.trim().parse()?))
+}
+
+/// Returns the id of a member whose line names a TLS client port.
+fn member_with_secure_port(config: &EnsembleConfig) -> Option<i64> {
+    config.members.iter().find_map(|(id, member)| member.secure_client.is_some().then_some(*id))
 }
 
 fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {

@@ -75,12 +75,15 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let resources = StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers)).await?;
+    // Without a plaintext port, `address` returns the TLS port.
+    let has_plain_port = server.context.address.is_some();
+    let clients = if has_plain_port { "clients" } else { "TLS clients" };
     if server.context.config.is_distributed() {
-        tracing::info!(address = %server.address(), "listening for clients; serving starts once a leader is elected");
+        tracing::info!(address = %server.address(), "listening for {clients}; serving starts once a leader is elected");
     } else {
-        tracing::info!(address = %server.address(), "serving clients");
+        tracing::info!(address = %server.address(), "serving {clients}");
     }
-    if let Some(address) = server.secure_address() {
+    if let Some(address) = server.secure_address().filter(|_| has_plain_port) {
         tracing::info!(%address, "listening for TLS clients");
     }
     server.context.audit.log_server_event("serverStart", audit::AuditOutcome::Success, |record| record);

@@ -3,10 +3,10 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use menagerie_core::server::config::ConfigError;
+use menagerie_core::server::config::{ConfigError, ConfigWarning};
 
 use super::settings::ZooCfgBuilder;
-use super::variables::{EnvVariables, contradiction};
+use super::variables::{EnvVariables, contradiction, warning};
 
 /// Variables, without the prefix `ZOOKEEPER_`, and their keys.
 const VALUES: &[(&str, &str)] = &[
@@ -35,6 +35,7 @@ const VALUES: &[(&str, &str)] = &[
     ("TCP_KEEP_ALIVE", "tcpKeepAlive"),
     ("QUORUM_LISTEN_ON_ALL_IPS", "quorumListenOnAllIPs"),
     ("SKIP_ACL", "skipACL"),
+    ("AUTH_PROVIDER_1", "authProvider.1"),
     ("AUTH_PROVIDER_SASL", "authProvider.sasl"),
     ("AUTH_PROVIDER_X509", "authProvider.x509"),
     ("X509_AUTHENTICATION_PROVIDER_SUPER_USER", "X509AuthenticationProvider.superUser"),
@@ -113,6 +114,32 @@ pub(super) fn read(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -
         }
     }
     Ok(())
+}
+
+/// Requires a SASL login if `requireClientAuthScheme=sasl` is set, as a variable or as a JVM flag. Many Compose files
+/// demand a login that way. ZooKeeper does not read the setting, so this returns a warning about the difference.
+///
+/// # Errors
+/// Fails for any other scheme except `none`.
+pub(super) fn require_login(
+    variables: &mut EnvVariables,
+    settings: &mut ZooCfgBuilder,
+    flags: &str,
+) -> Result<Option<ConfigWarning>, ConfigError> {
+    let variable = variables.take(&["ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME"])?;
+    let flag = flags.split_whitespace().rev().find_map(|it| it.strip_prefix("-Dzookeeper.requireClientAuthScheme="));
+    let mut schemes = variable.as_deref().into_iter().chain(flag).map(str::trim);
+    let Some(scheme) = schemes.find(|scheme| !scheme.eq_ignore_ascii_case("none")) else { return Ok(None) };
+    if !scheme.eq_ignore_ascii_case("sasl") {
+        return Err(contradiction(format!(
+            "requireClientAuthScheme={scheme} would have no effect: use sasl, or remove it and set \
+             enforce.auth.enabled and enforce.auth.schemes with ZOO_CFG_EXTRA"
+        )));
+    }
+    settings.set("sessionRequireClientSASLAuth", Some(true));
+    let message = "clients must log in with SASL, although ZooKeeper ignores this setting; remove it to serve clients \
+                   without a login";
+    Ok(Some(warning("requireClientAuthScheme", message)))
 }
 
 /// Returns whether `directory` exists outside the container's own file system. The image contains Confluent's

@@ -74,6 +74,7 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
 
     let mut settings = ZooCfgBuilder::read(&mut variables)?;
     confluent::read(&mut variables, &mut settings)?;
+    let login_warning = confluent::require_login(&mut variables, &mut settings, &flags)?;
     settings.finish(&mut variables, &flags)?;
     if let Some(jaas) = logins::jaas(&mut variables, &mut settings)? {
         let file = directory.join("jaas.conf");
@@ -81,10 +82,7 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
         settings.set_default("java.security.auth.login.config", &file.display().to_string());
     }
     let mut warnings = variables.check_unused()?;
-    if flags.contains("-Dzookeeper.requireClientAuthScheme=") {
-        let message = "no version of Apache ZooKeeper reads it; sessionRequireClientSASLAuth=true requires a login";
-        warnings.push(warning("requireClientAuthScheme", message));
-    }
+    warnings.extend(login_warning);
     let mut created = Vec::new();
     let mut config = load(&directory.join(CONFIG_FILE), &settings, id, &flags, &mut created).inspect_err(|_| {
         // Remove the generated files: on a persistent volume they would override the corrected variables at the next
@@ -126,8 +124,12 @@ fn load(
     }
     if settings.is_customised() && contents != text.as_bytes() {
         check_existing_file(file, &entries, settings, &config)?;
-        let message = format!("{} exists, so the settings in these variables are not applied", file.display());
-        config.warnings.push(warning("ZOO_*", &message));
+        let message = format!(
+            "{} exists, so the settings in these variables are not applied: edit the file, or delete it to have it \
+             written again",
+            file.display()
+        );
+        config.warnings.push(warning("ZOO_* and ZOOKEEPER_*", &message));
     }
     Ok(config)
 }

@@ -89,7 +89,10 @@ fn existing_files_are_kept_and_ignored_variables_are_reported() {
     }
     let config = configured(&home, "ZOO_TICK_TIME=6|ZOO_TIKC_TIME=7").unwrap();
     assert_eq!((config.server_id, config.tick_time_ms), (Some(3), 5));
-    assert_eq!(config.warnings.iter().map(|it| &it.key).collect::<Vec<_>>(), ["ZOO_TIKC_TIME", "ZOO_*"]);
+    assert_eq!(
+        config.warnings.iter().map(|it| &it.key).collect::<Vec<_>>(),
+        ["ZOO_TIKC_TIME", "ZOO_* and ZOOKEEPER_*"]
+    );
     let error = configured(&home, "ZOO_MY_ID=2").unwrap_err().to_string();
     assert!(error.contains("myid says 3"), "{error}");
 }
@@ -144,6 +147,20 @@ fn confluent_variable_sets_the_four_letter_whitelist() {
     assert_eq!(words("ZOOKEEPER_4LW_COMMANDS_WHITELIST=ruok"), words("ZOO_4LW_COMMANDS_WHITELIST=ruok"));
 }
 
+/// Regression test: the flag only caused a warning, and the variable stopped the server.
+#[test]
+fn require_client_auth_scheme_enforces_a_login() {
+    for demand in [" -Dzookeeper.requireClientAuthScheme=sasl", "|ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl"] {
+        let home = tempdir().unwrap();
+        fs::write(home.path().join("users"), "Server { x.DigestLoginModule required user_a=\"b\"; };").unwrap();
+        let variables = format!(
+            "ZOOKEEPER_AUTH_PROVIDER_1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider|\
+             KAFKA_OPTS=-Djava.security.auth.login.config=~/users{demand}"
+        );
+        assert_eq!(configured(&home, &variables).unwrap().auth.enforced_schemes, ["sasl"], "{demand}");
+    }
+}
+
 #[test]
 fn variables_that_kubernetes_injects_have_no_effect() {
     let config = fresh(
@@ -159,7 +176,9 @@ fn member_list_or_security_setting_is_never_ignored() {
     configured(&home, "ZOOKEEPER_SASL_ENABLED=false|ZOO_TLS_PORT_NUMBER=3181").unwrap();
     for (variables, words) in [
         ("ZOOKEEPER_PEERS=a:1:2", "ZOOKEEPER_PEERS looks like"),
-        ("ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl", "would have no effect"),
+        ("ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=digest", "would have no effect"),
+        ("KAFKA_OPTS=-Dzookeeper.requireClientAuthScheme=digest", "would have no effect"),
+        ("KAFKA_OPTS=-Dzookeeper.requireClientAuthScheme=sasl", "does not have sessionRequireClientSASLAuth"),
         ("ZOO_TLS_CLIENT_ENABLED=yes", "would have no effect"),
         ("ZOOKEEPER_SERVERS=a:1:2;b:1:2", "needs ZOOKEEPER_SERVER_ID"),
         ("ZOOKEEPER_SERVERS_FILE=~/servers", "needs ZOOKEEPER_SERVER_ID"),

@@ -115,7 +115,7 @@ fn the_leader_itself_leaves_and_another_takes_over() {
 fn invalid_reconfig_is_rejected() {
     let table = [
         (ReconfigRequest { config_version: 7, ..joining("server.4=d:1:2:observer;2181") }, ErrorCode::BadVersion),
-        (joining("server.4=d:1:2:observer"), ErrorCode::BadArguments),
+        (joining("server.4=d:1:2:observer;;2281"), ErrorCode::BadArguments),
         (joining("server.4=a:1:3:observer;2181"), ErrorCode::BadArguments),
         (joining("peter.4=d:1:2:observer;2181"), ErrorCode::BadArguments),
         // Regression cases: every member saved the next three configurations and then failed to restart.
@@ -145,7 +145,7 @@ fn rejected_reconfig_has_a_reason_for_the_log() {
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
     for (request, reason) in [
-        (joining("server.4=d:1:2:observer"), "such as ;2181"),
+        (joining("server.4=d:1:2:observer;;2281"), "set secureClientPort in that server's zoo.cfg"),
         (joining("server.4=a:1:3:observer;2181"), "server.4 and server.1 would both use a:1"),
         (joining("foo"), "cannot add `foo`: expected server.N="),
         (joining("server.x=d:1:2;2181"), "a number after `server.`"),

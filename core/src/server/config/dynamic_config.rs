@@ -40,11 +40,12 @@ impl DynamicConfigFiles {
         let lines = text.lines().filter(|line| !line.starts_with("version="));
         self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         let old = read(&self.config_file)?;
-        let has_client_address = members.members.get(&self.server_id).is_some_and(|own| own.client.is_some());
+        let own = members.members.get(&self.server_id);
+        let has_client_address = own.is_some_and(|own| own.client.is_some());
         let dynamic = std::path::absolute(&dynamic)?;
         let (mut new, previous_file) = rewrite(&old, &dynamic, has_client_address)?;
-        if !has_client_address && !has_key(&new, CLIENT_ADDRESS_KEYS[0])? {
-            new.extend_from_slice(self.previous_client_address_lines(&old, previous_file.as_deref()).as_bytes());
+        if let Some(previous) = self.previous_member(&old, previous_file.as_deref()) {
+            keep_client_addresses(&mut new, previous, own)?;
         }
         if previous_file.is_none() {
             self.write(&self.path_with_suffix(".bak"), &old)?;
@@ -55,14 +56,12 @@ impl DynamicConfigFiles {
         Ok(())
     }
 
-    /// Returns `clientPort` and `clientPortAddress` lines for the client address in the previous server list, read from
-    /// the old dynamic file or from `zoo.cfg`. Without them the next start would have no client address.
-    fn previous_client_address_lines(&self, zoo_cfg: &[u8], previous_file: Option<&Path>) -> String {
+    /// Returns this server's entry in the previous server list, read from the old dynamic file or from `zoo.cfg`.
+    fn previous_member(&self, zoo_cfg: &[u8], previous_file: Option<&Path>) -> Option<ConfiguredMember> {
         let list = previous_file.map_or_else(|| Ok(zoo_cfg.to_vec()), read).unwrap_or_default();
         let lines = properties::parse(&list).unwrap_or_default();
         let own = lines.iter().rfind(|line| line.key == format!("server.{}", self.server_id));
-        let client = own.and_then(|own| own.value.parse::<ConfiguredMember>().ok()?.client);
-        client.map(|at| format!("clientPort={}\nclientPortAddress={}\n", at.port, at.host)).unwrap_or_default()
+        own?.value.parse().ok()
     }
 
     /// Replaces a file atomically and durably.
@@ -119,8 +118,27 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
     Ok((new, previous_file))
 }
 
-fn has_key(text: &[u8], key: &str) -> io::Result<bool> {
-    Ok(properties::parse(text).map_err(io::Error::other)?.iter().any(|property| property.key == key))
+/// Appends to `zoo_cfg` the client addresses that only this server's `previous` entry had. Otherwise the server
+/// would not listen on them after a restart.
+fn keep_client_addresses(
+    zoo_cfg: &mut Vec<u8>,
+    previous: ConfiguredMember,
+    next: Option<&ConfiguredMember>,
+) -> io::Result<()> {
+    let properties = properties::parse(zoo_cfg).map_err(io::Error::other)?;
+    let value = |key: &str| properties.iter().rfind(|property| property.key == key).map(|property| &property.value);
+    let secure_port: Option<u16> = value("secureClientPort").and_then(|port| port.parse().ok());
+    // As at startup, 0 and the secure port do not name a plaintext port.
+    let plain = previous.client.filter(|at| at.port != 0 && Some(at.port) != secure_port);
+    for (key, address, is_listed) in [
+        ("clientPort", plain, next.is_some_and(|next| next.client.is_some())),
+        ("secureClientPort", previous.secure_client, next.is_some_and(|next| next.secure_client.is_some())),
+    ] {
+        if let Some(at) = address.filter(|_| !is_listed && value(key).is_none()) {
+            zoo_cfg.extend_from_slice(format!("{key}={}\n{key}Address={}\n", at.port, at.host).as_bytes());
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether `line` ends with an odd number of backslashes, which continues it on the next line.
@@ -191,5 +209,22 @@ mod tests {
         DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
         let read = zoo_cfg::load(&config, "").unwrap();
         assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));
+    }
+
+    /// Regression test: after a reconfig, a TLS-only member opened a plaintext port or failed to restart.
+    #[test]
+    fn tls_only_member_gets_no_plaintext_port() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;;2281");
+        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
+        for (version, client) in (1..).zip(["", ";127.0.0.1:0", "", ";127.0.0.1:2281", "", ";2281"]) {
+            let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
+            let members = EnsembleConfig { version, ..list.parse().unwrap() };
+            DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
+            let read = zoo_cfg::load(&config, "").unwrap();
+            assert_eq!((read.client_address, read.tls.client_address), (None, "0.0.0.0:2281".parse().ok()), "{list}");
+        }
     }
 }

@@ -139,10 +139,19 @@ impl PeerDriver {
         Ok(())
     }
 
-    /// Moves the client port to this server's address in `members`. Does nothing if `members` has no such address.
+    /// Moves the client port to this server's address in `members`. Does nothing if `members` has no such address,
+    /// or its port is 0.
     fn move_client_port(&self, members: &EnsembleConfig) {
         let own = self.own.id.and_then(|id| members.members.get(&id));
-        if let Some(client) = own.and_then(|own| own.client.as_ref()) {
+        if let Some(client) = own.and_then(|own| own.client.as_ref()).filter(|client| client.port != 0) {
+            // Only a plaintext listener holds a receiver.
+            if self.own.client_port.is_closed() {
+                tracing::warn!(
+                    address = %client,
+                    "the member list gives this TLS-only server a client port; unless that is its secure port, it \
+                     opens for plaintext at the next start. To prevent that, reconfig this server's line to end in ;0"
+                );
+            }
             self.own.client_port.send_replace(Some(client.clone()));
         }
     }

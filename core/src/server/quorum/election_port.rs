@@ -32,6 +32,10 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about the same unreachable member.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);
+/// A connection that closes sooner than this may have been refused. The peer's checks can include DNS lookups.
+const REFUSAL_WINDOW: Duration = Duration::from_secs(10);
+/// Number of consecutive connections that a member must close before this server logs that it is being refused.
+const REFUSALS_BEFORE_WARNING: u32 = 4;
 /// Maximum number of peers that are not members, such as servers waiting to join.
 const MAX_NON_MEMBERS: usize = 32;
 /// The wildcard id sent by observers of old ZooKeeper versions. Each such peer is assigned a unique negative id.
@@ -186,6 +190,8 @@ struct ElectionPeer {
     advertised: Vec<HostPort>,
     /// When this peer first asked for a connection that has not been opened since.
     dial_back_requested: Option<Instant>,
+    /// Number of consecutive connections that this peer accepted and soon closed, without connecting back.
+    refusals: u32,
 }
 
 impl Default for ElectionPeer {
@@ -201,6 +207,7 @@ impl Default for ElectionPeer {
             up: None,
             advertised: Vec::new(),
             dial_back_requested: None,
+            refusals: 0,
         }
     }
 }
@@ -222,12 +229,17 @@ impl ElectionPeerTable {
             }
             ElectionCommand::DialBackRequested { peer } => {
                 self.clear_dialling(peer);
+                self.count_refusal(peer);
                 self.retry(peer, DIAL_BACK_TIMEOUT);
             }
             ElectionCommand::DialFailed { peer, error } => {
                 self.clear_dialling(peer);
                 if self.peers.get(&peer).is_some_and(|state| state.connection.is_some()) {
                     return;
+                }
+                if error.kind() == io::ErrorKind::ConnectionRefused {
+                    // The peer is down, which explains the connections that it closed.
+                    self.peers.entry(peer).and_modify(|state| state.refusals = 0);
                 }
                 self.report_link_state(peer, false);
                 if self.shared.addresses.is_member(peer) {
@@ -277,6 +289,7 @@ impl ElectionPeerTable {
             return;
         }
         let state = self.peers.entry(server_id).or_default();
+        state.refusals = 0;
         let wildcard = |address: &HostPort| matches!(address.host.as_str(), "0.0.0.0" | "::");
         state.advertised = addresses.into_iter().filter(|address| !wildcard(address)).collect();
         let requested = *state.dial_back_requested.get_or_insert_with(Instant::now);
@@ -323,6 +336,10 @@ impl ElectionPeerTable {
         if state.opened.elapsed() >= BACKOFF_RANGE.1 {
             state.backoff = BACKOFF_RANGE.0;
         }
+        if state.opened.elapsed() >= REFUSAL_WINDOW {
+            state.refusals = 0;
+        }
+        self.count_refusal(peer);
         self.report_link_state(peer, false);
         if !self.shared.addresses.is_member(peer) {
             self.peers.remove(&peer);
@@ -378,6 +395,22 @@ impl ElectionPeerTable {
         let addresses: Vec<String> = self.shared.addresses.election(peer).iter().map(ToString::to_string).collect();
         let addresses = addresses.join(" ");
         tracing::warn!(peer, addresses, %error, "cannot reach the election port of a member; retrying");
+    }
+
+    /// Counts a connection that `peer` closed, and logs the likely cause once if that keeps happening. The protocol has
+    /// no message for a refusal.
+    fn count_refusal(&mut self, peer: ServerId) {
+        let Some(state) = self.peers.get_mut(&peer).filter(|state| state.connection.is_none()) else { return };
+        state.refusals = state.refusals.saturating_add(1);
+        if state.refusals == REFUSALS_BEFORE_WARNING && self.shared.settings.requires_authentication() {
+            tracing::warn!(
+                peer,
+                server_id = self.shared.settings.server_id,
+                "a member keeps closing election connections; its member list probably lacks this server, or it \
+                 rejects this server's certificate. Add this server with reconfig, a server.N line or \
+                 quorum.allowedObservers on the members; their logs give the reason"
+            );
+        }
     }
 
     /// Schedules a connection attempt after the current backoff, and doubles the backoff.

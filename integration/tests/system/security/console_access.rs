@@ -1,5 +1,7 @@
 //! Tests that the HTTP port gives an anonymous peer no more than the client ports do.
 
+use std::io::{Read, Write};
+
 use menagerie_integration::harness::http::{self, AdminPort, SUPER_USER};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsServer;
@@ -45,5 +47,23 @@ fn commands_that_change_state_need_the_whitelist_or_the_super_user() -> TestResu
         assert_eq!(http.get(path)?.status, 401, "{path}");
         assert_eq!(http.send("GET", path, Some(SUPER_USER), &[])?.status, 200, "{path}");
     }
+    Ok(())
+}
+
+/// Regression test: a digest login that opened no page was audited as a success, and failures did not name the user.
+#[test]
+fn login_that_gives_no_access_is_a_failure() -> TestResult {
+    let (mut server, http) = http::server(&[HTTP_ON_NETWORK, ("audit.enable", "true")])?;
+    http.wait("/livez", |response| response.status == 200)?;
+    let form = "scheme=digest&user=joe&password=x";
+    let head = format!("Host: localhost\r\nOrigin: http://localhost\r\nContent-Length: {}", form.len());
+    let (mut stream, mut response) = (http.connect()?, String::new());
+    write!(stream, "POST /console/login HTTP/1.0\r\n{head}\r\n\r\n{form}")?;
+    stream.read_to_string(&mut response)?;
+    assert!(response.starts_with("HTTP/1.0 403"), "{response}");
+    server.stop()?;
+    let log = server.log();
+    assert!(log.contains("identity=digest:joe\tresult=failure"), "{log}");
+    assert!(log.lines().any(|line| line.contains("console login failed") && line.contains("joe")), "{log}");
     Ok(())
 }

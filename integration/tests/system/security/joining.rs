@@ -68,6 +68,25 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
     Ok(())
 }
 
+/// Regression test: a member whose line named its secure port did not start, and a TLS-only server logged that port
+/// twice.
+#[test]
+fn tls_only_server_logs_its_port_once() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let mut ensemble = three_with_tls(&authority)?
+        .set("ssl.keyStore.location", &authority.key_store("server")?.display().to_string())
+        .set("ssl.trustStore.location", &authority.trust_store()?.display().to_string())
+        .dynamic()
+        .prepare()?;
+    let member = ensemble.member_mut(1);
+    member.set(&[("secureClientPort".to_owned(), member.spec().client.to_string())])?;
+    member.start()?;
+    assert!(wait::until(TIMEOUT, || member.log().contains("listening for TLS clients")), "{}", member.log());
+    member.terminate()?;
+    assert_eq!(member.log().matches("listening for").count(), 1, "{}", member.log());
+    Ok(())
+}
+
 fn three_with_tls(authority: &CertificateAuthority) -> TestResult<ProcessEnsembleBuilder> {
     Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?
         .set("sslQuorum", "true")
@@ -85,8 +104,12 @@ async fn observer_replicates_only_while_listed(builder: ProcessEnsembleBuilder) 
         ensemble.member(1).log().contains("is not a member") && ensemble.member(joiner).health().is_none()
     };
     assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
+    // Regression check: the refused server's own log named no cause.
+    let knows_why = || ensemble.member(joiner).log().contains("its member list probably lacks this server");
+    assert!(block_in_place(|| wait::until(TIMEOUT, knows_why)), "{}", ensemble.log_tails());
 
-    let member = ensemble.member(joiner).spec().dynamic_value().parse()?;
+    // Regression check: a line without a client port, which a TLS-only member needs, was rejected.
+    let member = ensemble.member(joiner).spec().server_value().parse()?;
     client.reconfigure(&ReconfigBuilder::incremental().join(joiner, member)).await?;
     block_in_place(|| ensemble.wait_until_serving(joiner))?;
 

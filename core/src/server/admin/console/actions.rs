@@ -41,10 +41,18 @@ async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> 
     let (context, remote_ip) = (&request.context, request.peer.address.ip());
     let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| request.params.text(name));
     let user = request.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
-    let identities = authenticate(request, scheme, user, password);
+    let identities =
+        authenticate(request, scheme, user, password).ok_or(ConsoleError::BadCredentials).and_then(|ids| {
+            // A login that opens no page is a failure, also in the audit log.
+            match request.check_identities(&[ids.as_slice(), &request.peer.ids[..]].concat()) {
+                Ok(()) => Ok(ids),
+                Err(ConsoleError::LoginRequired) => Err(ConsoleError::InsufficientLogin),
+                Err(error) => Err(error),
+            }
+        });
     // A colon in the field for the user name suggests that a password follows it.
     let user = if scheme == "x509" { user } else { user.split(':').next().unwrap_or_default() };
-    let result = if identities.is_some() {
+    let result = if identities.is_ok() {
         audit::AuditOutcome::Success
     } else {
         audit::AuditOutcome::Failure(ErrorCode::AuthFailed)
@@ -53,17 +61,15 @@ async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> 
         AuditRecord::for_client(0, identities.as_deref().unwrap_or_default(), remote_ip, "login", result)
             .identity(scheme, user)
     });
-    if identities.is_none() {
-        tracing::warn!(remote = %request.peer.address, "console login failed");
+    if let Err(reason) = &identities {
+        // The peer chooses the name, so limit its length.
+        let user = format!("{user:.100}");
+        tracing::warn!(remote = %request.peer.address, user, %reason, "console login failed");
     }
-    context.registry.failed_logins.record_and_wait(remote_ip, identities.is_none()).await;
+    context.registry.failed_logins.record_and_wait(remote_ip, identities.is_err()).await;
     // Counted after the wait, because anyone can read the metric and would learn the outcome from it.
-    context.metrics.auth_failed.add(u64::from(identities.is_none()));
-    let login = request.console.logins.open(
-        identities.ok_or(ConsoleError::BadCredentials)?,
-        remote_ip,
-        context.clock.monotonic_ms(),
-    )?;
+    context.metrics.auth_failed.add(u64::from(identities.is_err()));
+    let login = request.console.logins.open(identities?, remote_ip, context.clock.monotonic_ms())?;
     if let Some(earlier) = &request.login {
         request.console.logins.close(earlier);
     }

@@ -67,10 +67,15 @@ impl ConsoleRequest {
     /// required, and also if the console is on the network without `console.anonymous`. `digest` does not qualify,
     /// because any password is accepted.
     pub(super) fn check_access(&self) -> Result<(), ConsoleError> {
-        let is_verified = self.ids.iter().any(|id| id.scheme != "digest");
+        self.check_identities(&self.ids)
+    }
+
+    /// Performs the check of [`Self::check_access`] for a user with the identities `ids`.
+    pub(super) fn check_identities(&self, ids: &[Id]) -> Result<(), ConsoleError> {
+        let is_verified = ids.iter().any(|id| id.scheme != "digest");
         let config = &self.context.config;
-        let may_be_client = self.context.auth.has_required_auth(&self.ids)
-            && (is_verified || self.context.client_port_is_as_open_as_http());
+        let may_be_client =
+            self.context.auth.has_required_auth(ids) && (is_verified || self.context.client_port_is_as_open_as_http());
         if !may_be_client {
             return Err(ConsoleError::LoginRequired);
         }

@@ -23,6 +23,11 @@ pub(super) enum ConsoleError {
     VerifiedLoginRequired,
     #[error("The user name or the password is wrong.")]
     BadCredentials,
+    #[error(
+        "This server does not accept this kind of login. Log in as its clients must, such as with a certificate or as \
+         a SASL user."
+    )]
+    InsufficientLogin,
     #[error("There is no {0}.")]
     NotFound(String),
     #[error("The ACL of {0} does not let you read it. Log in as a user with READ permission.")]
@@ -58,6 +63,7 @@ impl ConsoleError {
             | Self::LoginRequired
             | Self::VerifiedLoginRequired
             | Self::BadCredentials
+            | Self::InsufficientLogin
             | Self::Unreadable(_)
             | Self::NotWhitelisted(_)
             | Self::Refused(ErrorCode::NoAuth) => StatusCode::FORBIDDEN,

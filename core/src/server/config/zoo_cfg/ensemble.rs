@@ -86,8 +86,7 @@ impl ConfigDraft {
     pub(super) fn check_client_ports(&self) -> Result<(), ConfigError> {
         let (plain, secure) = (self.config.client_address, self.config.tls.client_address);
         if let (Some(plain), Some(secure)) = (plain, secure)
-            && plain.port() == secure.port()
-            && (plain.ip() == secure.ip() || plain.ip().is_unspecified() || secure.ip().is_unspecified())
+            && super::validate::addresses_overlap(plain, secure)
         {
             return Err(self.contradiction(format!(
                 "clientPort and secureClientPort are both {}: change one of them, or remove secureClientPort and set \

@@ -37,8 +37,8 @@ impl ConfigDraft {
         self.config.quorum.auth = self.build_quorum_auth()?;
         self.config.ensemble = self.take_ensemble(dynamic)?;
         self.check_ensemble()?;
-        self.config.client_address = self.client_address()?;
         self.config.tls.client_address = self.secure_address()?;
+        self.config.client_address = self.client_address()?;
         self.check_client_ports()?;
         self.admin_addresses()?;
         // As in ZooKeeper, `hostnameVerification=false` turns off the checks in both directions.
@@ -99,6 +99,7 @@ impl ConfigDraft {
     fn authentication(&mut self) -> Result<(), ConfigError> {
         self.config.auth.digest = self.digest_enabled.then_some(self.digest_algorithm);
         self.configure_sasl()?;
+        self.configure_session_secret()?;
         if !self.enforce_auth {
             self.config.auth.enforced_schemes.clear();
             return Ok(());
@@ -120,9 +121,14 @@ impl ConfigDraft {
     }
 
     /// Returns the plaintext client address, from `clientPort` or this server's `server.N` line.
+    ///
+    /// A ZooKeeper 3.9 leader adds a member only with a client port. For a TLS-only member, that can be 0 or its secure
+    /// port; neither opens a plaintext port.
     fn client_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
         let given = (self.client_port.filter(|&port| port != 0), &self.client_port_address);
-        self.address(["clientPort", "clientPortAddress"], given, |member| member.client.as_ref())
+        let plain = self.address(["clientPort", "clientPortAddress"], given, |member| member.client.as_ref())?;
+        let secure = self.config.tls.client_address.filter(|_| given.0.is_none());
+        Ok(plain.filter(|plain| secure.is_none_or(|secure| plain.port() != 0 && !addresses_overlap(*plain, secure))))
     }
 
     /// Returns the TLS client address, from `secureClientPort` or this server's `server.N` line.
@@ -170,4 +176,9 @@ impl ConfigDraft {
     pub(super) fn contradiction(&self, message: impl Into<String>) -> ConfigError {
         ConfigError::Contradiction { origin: self.file.clone(), message: message.into() }
     }
+}
+
+/// Returns whether two listeners on these addresses would conflict.
+pub(super) fn addresses_overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
 }
