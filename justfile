@@ -121,6 +121,11 @@ storm *args:
 task-chaos *args:
     {{release_harness}} task-chaos "$@"
 
+# Increment a file under `menagerie-run lock` for two minutes of kills, pauses and partitions (needs network namespaces)
+[group('faults')]
+run-chaos *args:
+    {{harness}} run-chaos "$@"
+
 # Inject a fault every 20 seconds under load; reports to target/soak (some faults need root and libfaketime)
 [group('faults')]
 soak *args:
@@ -180,6 +185,12 @@ failover *args:
 [group('bench')]
 handover *args:
     {{release_harness}} handover "$@"
+
+# Compare an uncontended `menagerie-run lock` with `etcdctl lock` (needs etcd and etcdctl)
+[group('bench')]
+run-latency rounds="200":
+    cargo build --release -p menagerie -p menagerie-run
+    integration/speed/run-latency "${CARGO_TARGET_DIR:-target}/release" {{rounds}}
 
 # Compare queue throughput with Curator's and Kazoo's: `just queue-rate --takes 2000 --backlogs 0,100000`
 [group('bench')]

@@ -65,8 +65,7 @@ fn ignored_keys_cause_a_warning() -> Result {
     let page = page("zoo-cfg.md")?;
     let (_, ignored) = page.split_once("## Keys that are accepted").ok_or("no such section")?;
     let exceptions = ["nio.sessionlessCnxnTimeout", "netty.server.outstandingHandshake.limit"];
-    let keys: Vec<&str> =
-        code_spans(ignored).filter(|key| is_key(key) && !exceptions.contains(key)).collect();
+    let keys: Vec<&str> = code_spans(ignored).filter(|key| is_key(key) && !exceptions.contains(key)).collect();
     assert!(keys.len() > 25, "{keys:?}");
     let directory = tempfile::tempdir()?;
     for key in keys {

@@ -118,7 +118,8 @@ fn check_exercises(page: &str, heading: &str) -> Result {
         return Err(format!("{questions} exercises and {} answers; two or three are needed", answers.len()).into());
     }
     for (number, (answer, _)) in (1..).zip(answers) {
-        if !fenced(answer).iter().any(|block| ["rust", "console"].contains(&block.language)) {
+        // The system tests run the `bash` blocks.
+        if !fenced(answer).iter().any(|block| ["rust", "console", "bash"].contains(&block.language)) {
             return Err(format!("answer {number} has no block that the tests run").into());
         }
     }

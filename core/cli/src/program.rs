@@ -80,7 +80,9 @@ const ABOUT: &str = "A ZooKeeper-compatible coordination service, with a shell a
 
 const AFTER_HELP: &str = "\
 Run `menagerie help <COMMAND>` for details. MENAGERIE_LOG sets the log filter, \
-such as `debug` or `menagerie_core::server=trace`.";
+such as `debug` or `menagerie_core::server=trace`.
+
+To run a command under a lock, as a leader or on a schedule, see `menagerie-run --help`.";
 
 const SERVER_HELP: &str = "\
 With no arguments, runs a development server that listens on 127.0.0.1:2181 and keeps its data in ./menagerie-data.

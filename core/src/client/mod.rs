@@ -41,6 +41,9 @@ mod call;
 mod chroot;
 pub(crate) mod connect;
 mod created;
+#[cfg(all(feature = "sasl", feature = "tls"))]
+#[doc(hidden)]
+pub mod credentials;
 mod error;
 mod event;
 mod handle;

@@ -45,6 +45,15 @@ pub fn binary(profile: CargoProfile) -> io::Result<MenagerieBinary> {
     built.clone().map(MenagerieBinary::at).map_err(io::Error::other)
 }
 
+/// Returns the path of `menagerie-run` with the `dev` profile. Builds it unless Cargo did so for the running test.
+pub fn menagerie_run() -> io::Result<PathBuf> {
+    if let Some(path) = std::env::var_os("CARGO_BIN_EXE_menagerie-run-under-test") {
+        return Ok(path.into());
+    }
+    let built = cargo::executables(&["build", "-p", "menagerie-run"])?.pop();
+    built.map(|binary| binary.path).ok_or_else(|| io::Error::other("`cargo build` produced no menagerie-run binary"))
+}
+
 impl MenagerieBinary {
     /// Uses an existing executable, such as an older build to compare with.
     pub fn at(path: impl Into<PathBuf>) -> Self {

@@ -20,7 +20,6 @@ mod help;
 mod interpreter;
 mod json;
 mod lines;
-mod login;
 mod options;
 mod output;
 mod parser;

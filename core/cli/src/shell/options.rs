@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 use menagerie_core::security::kerberos::KerberosEnvironment;
 
 use super::error::ShellError;
 use super::help;
-use super::login::SaslCredentials;
 
 /// Command-line options of the shell.
 #[derive(Debug, Clone, clap::Args)]
@@ -82,7 +82,9 @@ impl ShellOptions {
         let builder = Client::builder().hosts(&self.server).allow_read_only(self.readonly).single_session();
         // On its own thread, the session could connect before the shell subscribes to its states.
         let builder = builder.dedicated_thread(false);
-        let builder = self.credentials()?.apply_to(builder.session_timeout(Duration::from_millis(self.timeout)))?;
+        let builder = builder.session_timeout(Duration::from_millis(self.timeout));
+        let credentials = SaslCredentials::read(self.jaas.as_deref(), self.client_configuration.as_deref());
+        let builder = credentials.map_err(ShellError::usage)?.apply_to(builder).map_err(ShellError::usage)?;
         let builder = builder.tls_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
         builder.connect_lazily().map_err(ShellError::usage)
     }
@@ -91,18 +93,7 @@ impl ShellOptions {
     ///
     /// Unreadable files are ignored here and reported when the shell connects.
     pub fn kerberos_environment(&self) -> KerberosEnvironment {
-        // A pipe, as in `--jaas <(…)`, can be read only once, so leave it unread until the shell connects.
-        if self.jaas.iter().chain(&self.client_configuration).any(|file| !file.is_file()) {
-            return KerberosEnvironment::default();
-        }
-        match self.credentials() {
-            Ok(SaslCredentials::Kerberos(kerberos)) => KerberosEnvironment::default().with_initiator(&kerberos),
-            _ => KerberosEnvironment::default(),
-        }
-    }
-
-    fn credentials(&self) -> Result<SaslCredentials, ShellError> {
-        SaslCredentials::read(self.jaas.as_deref(), self.client_configuration.as_deref())
+        SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 }
 

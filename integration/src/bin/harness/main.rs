@@ -13,6 +13,7 @@ mod migration;
 mod queue_rate;
 mod recipe_peer;
 mod rejoin;
+mod run_chaos;
 mod side_by_side;
 mod soak;
 mod stress;
@@ -50,6 +51,8 @@ enum HarnessCommand {
     QueueRate(queue_rate::QueueRateArgs),
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest alarm
     Rejoin(rejoin::RejoinArgs),
+    /// Increment a file under `menagerie-run lock` while servers and runners fail (needs network namespaces)
+    RunChaos(run_chaos::RunChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::SideBySideArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report
@@ -92,6 +95,7 @@ fn main() -> ExitCode {
         HarnessCommand::Migration(args) => migration::run(&args),
         HarnessCommand::QueueRate(args) => queue_rate::run(&args),
         HarnessCommand::Rejoin(args) => rejoin::run(&args),
+        HarnessCommand::RunChaos(args) => run_chaos::run(&args),
         HarnessCommand::SideBySide(args) => side_by_side::run(&args),
         HarnessCommand::Soak(args) => soak::run(args),
         HarnessCommand::Stress(args) => stress::run(&args),

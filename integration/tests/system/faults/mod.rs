@@ -11,6 +11,7 @@ mod kill9;
 mod liveness;
 mod locks;
 mod lost_data;
+mod run_chaos;
 mod scrubbing;
 mod soak;
 mod task_chaos;

@@ -9,6 +9,7 @@ mod drop_in_settings;
 mod ensemble;
 mod ensemble_settings;
 mod ensemble_shapes;
+mod menagerie_run;
 mod new_voters;
 mod offline_truncate;
 mod operator;

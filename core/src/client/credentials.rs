@@ -1,4 +1,4 @@
-//! Loads the shell's SASL credentials from a JAAS file and a Java client's properties file.
+//! Loads SASL credentials from a JAAS file and a Java client's properties file, for the command-line programs.
 #![expect(clippy::disallowed_methods, reason = "reads a user's files, not server storage")]
 
 use std::collections::BTreeMap;
@@ -6,21 +6,32 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::client::ClientBuilder;
-use menagerie_core::properties;
-use menagerie_core::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
+use super::builder::ClientBuilder;
+use crate::properties;
+use crate::security::kerberos::{KerberosEnvironment, KerberosError};
+use crate::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
 
-use super::error::ShellError;
+/// A JAAS or properties file that is unreadable or invalid.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {reason}", file.display())]
+pub struct CredentialsError {
+    file: PathBuf,
+    reason: String,
+}
 
-pub(super) enum SaslCredentials {
+/// The credentials with which a client authenticates.
+pub enum SaslCredentials {
+    /// No authentication.
     None,
+    /// DIGEST-MD5.
     Password(DigestLogin),
+    /// Kerberos.
     Kerberos(KerberosConfig),
 }
 
 impl SaslCredentials {
     /// Reads the credentials as a Java client would. `jaas` takes precedence over the JAAS file named in `properties`.
-    pub(super) fn read(jaas: Option<&Path>, properties: Option<&Path>) -> Result<Self, ShellError> {
+    pub fn read(jaas: Option<&Path>, properties: Option<&Path>) -> Result<Self, CredentialsError> {
         let properties = properties.map(read_properties).transpose()?.unwrap_or_default();
         let get = |key: &str| properties.get(key).map(String::as_str);
         let sasl_enabled = get("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
@@ -44,26 +55,35 @@ impl SaslCredentials {
         Ok(SaslCredentials::Kerberos(kerberos))
     }
 
-    #[cfg_attr(
-        feature = "kerberos",
-        expect(clippy::unnecessary_wraps, reason = "fails when the `kerberos` feature is off")
-    )]
-    pub(super) fn apply_to(self, builder: ClientBuilder) -> Result<ClientBuilder, ShellError> {
+    /// Returns the environment variables that the process needs for Kerberos authentication.
+    ///
+    /// Unreadable files are ignored here, and reported by [`SaslCredentials::read`].
+    pub fn kerberos_environment(jaas: Option<&Path>, properties: Option<&Path>) -> KerberosEnvironment {
+        // A pipe, as in `--jaas <(…)`, can be read only once, so leave it unread until the client connects.
+        if jaas.into_iter().chain(properties).any(|file| !file.is_file()) {
+            return KerberosEnvironment::default();
+        }
+        match SaslCredentials::read(jaas, properties) {
+            Ok(SaslCredentials::Kerberos(kerberos)) => KerberosEnvironment::default().with_initiator(&kerberos),
+            _ => KerberosEnvironment::default(),
+        }
+    }
+
+    /// Makes `builder` authenticate with these credentials. Fails if they need the `kerberos` feature and it is off.
+    pub fn apply_to(self, builder: ClientBuilder) -> Result<ClientBuilder, KerberosError> {
         match self {
             SaslCredentials::None => Ok(builder),
             SaslCredentials::Password(login) => Ok(builder.sasl_login(login)),
             #[cfg(feature = "kerberos")]
             SaslCredentials::Kerberos(kerberos) => Ok(builder.kerberos(kerberos)),
             #[cfg(not(feature = "kerberos"))]
-            SaslCredentials::Kerberos(_) => {
-                Err(ShellError::usage(menagerie_core::security::kerberos::KerberosError::NotBuilt))
-            }
+            SaslCredentials::Kerberos(_) => Err(KerberosError::NotBuilt),
         }
     }
 }
 
-fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, ShellError> {
-    // The file is read again for the TLS settings. A pipe would then be empty, and the shell would connect without TLS.
+fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, CredentialsError> {
+    // The file is read again for the TLS settings. A pipe would then be empty, and the client would connect without TLS.
     if file.exists() && !file.is_file() {
         return Err(file_error(file, "--client-configuration needs a regular file"));
     }
@@ -72,6 +92,6 @@ fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, ShellError> 
     Ok(properties.into_iter().map(|property| (property.key, property.value)).collect())
 }
 
-fn file_error(file: &Path, reason: impl Display) -> ShellError {
-    ShellError::usage(format_args!("{}: {reason}", file.display()))
+fn file_error(file: &Path, reason: impl Display) -> CredentialsError {
+    CredentialsError { file: file.to_owned(), reason: reason.to_string() }
 }

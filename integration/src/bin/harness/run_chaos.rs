@@ -1,0 +1,187 @@
+//! `harness run-chaos`: increments a file under `menagerie-run lock` while servers and runners fail.
+//!
+//! Every command appends its fencing token to a log, repeatedly. Two commands have overlapped if a token follows a
+//! higher one. Each fault hits a holder whose command keeps logging for longer than the session timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::chaos::MEMBERS;
+use menagerie_integration::harness::ensemble::network::{self, NamespaceNetwork};
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
+use menagerie_integration::harness::process::{self, KillOnDrop};
+use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::{binary, wait};
+
+const SESSION_TIMEOUT: &str = "4s";
+/// Long enough for the holder's session to expire and for other commands to run.
+const FAULT_DURATION: Duration = Duration::from_secs(7);
+
+/// The command. The one that removes the file `hold` keeps running until the file `holder` is removed.
+const SCRIPT: &str = r#"
+log() { echo "$MENAGERIE_TOKEN $PPID $1" >>log; }
+log start
+count=$(cat counter)
+sleep 0.01
+echo $((count + 1)) >counter.new && mv counter.new counter && log incremented
+if rm hold 2>/dev/null; then
+    echo "$PPID $MEMBER" >holder.new && mv holder.new holder
+    trap '' TERM
+    while [ -e holder ]; do log working; sleep 0.05; done
+fi
+"#;
+
+#[derive(clap::Args)]
+pub(crate) struct RunChaosArgs {
+    /// The minimum duration; each kind of fault is injected at least once
+    #[arg(long, default_value_t = 120)]
+    seconds: u64,
+    /// The number of competing processes
+    #[arg(long, default_value_t = 20)]
+    runners: u8,
+    /// Test Apache ZooKeeper instead of Menagerie
+    #[arg(long)]
+    zookeeper: bool,
+    /// Set by `NamespaceNetwork::rerun_inside`.
+    #[arg(long, hide = true)]
+    inside: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    KillRunner,
+    PauseRunner,
+    KillServer,
+    PauseServer,
+    PartitionServer,
+}
+
+const FAULTS: [Fault; 5] =
+    [Fault::KillRunner, Fault::PauseRunner, Fault::KillServer, Fault::PauseServer, Fault::PartitionServer];
+
+pub(crate) fn run(args: &RunChaosArgs) -> TestResult {
+    let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
+    let Some(software) = software else { return Ok(()) };
+    let program = binary::menagerie_run()?;
+    let Some(prefix) = &args.inside else {
+        return Ok(NamespaceNetwork::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
+    };
+    // With this `syncLimit`, a partitioned follower answers pings for as long as a session lasts without them.
+    let mut ensemble = ProcessEnsembleBuilder::three(&software)?.in_network(prefix).set("syncLimit", "8").start()?;
+    let directory = tempfile::tempdir()?;
+    let home = directory.path();
+    fs::write(home.join("counter"), "0")?;
+    let mut commands = Vec::new();
+    for runner in 0..args.runners {
+        // Most runners know only one server, so that a fault of that server partitions them too.
+        let member = i64::from(runner % MEMBERS) + 1;
+        let hosts = if runner % 4 == 3 { ensemble.connect_string() } else { ensemble.connect_string_of(&[member]) };
+        let mut command = Command::new(&program);
+        command.args(["--server", &hosts, "--session-timeout", SESSION_TIMEOUT, "lock", "/counter", "--"]);
+        command.args(["sh", "-c", SCRIPT]).env("MEMBER", member.to_string()).current_dir(home);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        commands.push(command);
+    }
+    let stop = &AtomicBool::new(false);
+    let (paused, exits) = thread::scope(|scope| {
+        let threads: Vec<_> = commands.iter_mut().map(|command| scope.spawn(move || repeat(command, stop))).collect();
+        let paused = inject_faults(&mut ensemble, home, Duration::from_secs(args.seconds));
+        stop.store(true, Ordering::Relaxed);
+        (paused, threads.into_iter().map(thread::ScopedJoinHandle::join).collect::<Vec<_>>())
+    });
+    let mut counts = BTreeMap::<String, usize>::new();
+    for codes in exits {
+        for code in codes.map_err(|_| "a runner's thread panicked")?? {
+            *counts.entry(code.map_or_else(|| "killed".to_owned(), |code| code.to_string())).or_default() += 1;
+        }
+    }
+    println!("{} runners on {}; exit codes: {counts:?}", args.runners, software.name());
+    check(home, &paused?)
+}
+
+/// Runs `command` repeatedly until `stop` is set, and returns the exit codes.
+fn repeat(command: &mut Command, stop: &AtomicBool) -> io::Result<Vec<Option<i32>>> {
+    let mut codes = Vec::new();
+    while !stop.load(Ordering::Relaxed) {
+        let mut runner = KillOnDrop(command.spawn()?);
+        while !stop.load(Ordering::Relaxed) {
+            thread::sleep(Duration::from_millis(100));
+            if let Some(status) = runner.try_wait()? {
+                codes.push(status.code());
+                break;
+            }
+        }
+    }
+    Ok(codes)
+}
+
+/// Injects the faults in turn, and returns the process ids of the runners that were paused.
+fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration) -> TestResult<BTreeSet<u32>> {
+    let (started, mut paused) = (Instant::now(), BTreeSet::new());
+    for (step, fault) in FAULTS.into_iter().cycle().enumerate() {
+        if step >= FAULTS.len() && started.elapsed() >= duration {
+            break;
+        }
+        fs::write(home.join("hold"), "")?;
+        if !wait::until(WAIT_TIMEOUT, || home.join("holder").exists()) {
+            return Err(format!("no command has run since step {step}\n{}", ensemble.log_tails()).into());
+        }
+        let holder = fs::read_to_string(home.join("holder"))?;
+        let (runner, member) = holder.trim().split_once(' ').ok_or("the file `holder` is malformed")?;
+        let (runner, member): (u32, u8) = (runner.parse()?, member.parse()?);
+        println!("{:>4} s: {fault:?}, runner {runner} on member {member}", started.elapsed().as_secs());
+        let id = i64::from(member);
+        match fault {
+            // On a slow machine, the runner may already have given up.
+            Fault::KillRunner => drop(process::signal(runner, "KILL")),
+            Fault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
+            Fault::KillServer => ensemble.member_mut(id).kill9()?,
+            Fault::PauseServer => ensemble.member(id).pause()?,
+            Fault::PartitionServer => network::isolate(member, MEMBERS)?,
+        }
+        thread::sleep(FAULT_DURATION);
+        match fault {
+            Fault::KillRunner => {}
+            Fault::PauseRunner => drop(process::signal(runner, "CONT")),
+            Fault::KillServer => ensemble.member_mut(id).start()?,
+            Fault::PauseServer => ensemble.member(id).resume()?,
+            Fault::PartitionServer => network::heal()?,
+        }
+        fs::remove_file(home.join("holder"))?;
+        ensemble.wait_until_all_serve()?;
+        thread::sleep(Duration::from_secs(1));
+    }
+    Ok(paused)
+}
+
+/// Fails if a command overlapped a later one although its runner was not `paused`, or if an increment was lost.
+fn check(home: &Path, paused: &BTreeSet<u32>) -> TestResult {
+    // The last command may still be running, so read the counter both before and after the log.
+    let read_counter = || -> TestResult<u64> { Ok(fs::read_to_string(home.join("counter"))?.trim().parse()?) };
+    let earlier = read_counter()?;
+    let (mut newest, mut starts, mut increments, mut stale) = (0_i64, 0_u64, 0_u64, 0_u64);
+    for line in fs::read_to_string(home.join("log"))?.lines() {
+        let words: Vec<&str> = line.split(' ').collect();
+        let [token, runner, event] = words[..] else { return Err(format!("malformed log line {line:?}").into()) };
+        let (token, runner): (i64, u32) = (token.parse()?, runner.parse()?);
+        if token < newest && !paused.contains(&runner) {
+            return Err(format!("the command with token {token} ran after the one with {newest}: {line:?}").into());
+        }
+        stale += u64::from(token < newest);
+        starts += u64::from(event == "start");
+        increments += u64::from(event == "incremented");
+        newest = newest.max(token);
+    }
+    let counter = read_counter()?;
+    if counter < increments || earlier > starts {
+        return Err(format!("the counter is {counter} after {starts} commands and {increments} increments").into());
+    }
+    println!("{counter} increments; the token exposed {stale} late writes under {} paused runners", paused.len());
+    println!("no other overlap found");
+    Ok(())
+}

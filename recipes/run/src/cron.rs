@@ -1,0 +1,158 @@
+//! The subcommand `cron`, which runs a command for each tick of a schedule.
+
+use std::pin::pin;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use menagerie_recipes::schedule::{Overlap, Schedule, Tick, TimeZone};
+use menagerie_recipes::{Error, HandlerError};
+use rustix::process::Signal;
+use tokio::sync::{broadcast, watch};
+use tokio::time::Instant;
+
+use crate::error::{Outcome, RunError, exit_code};
+use crate::job::{CommandLine, Job, PATH_VARIABLE, TOKEN_VARIABLE};
+use crate::session::Session;
+use crate::signals::{Signals, is_shutdown};
+use crate::values;
+
+/// The time between SIGTERM and SIGKILL for a run that the next tick replaces.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of signals that can wait to be forwarded to a run.
+const MAX_PENDING_SIGNALS: usize = 16;
+
+/// The options of `cron`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CronOptions {
+    /// The znode of the schedule
+    #[arg(value_parser = values::znode_path)]
+    path: String,
+
+    /// The five fields of crontab, optionally with the second before them, or a name such as @daily
+    #[arg(value_name = "EXPR", value_parser = expression)]
+    expression: String,
+
+    /// The time zone of the expression, such as Europe/Berlin; the default is UTC
+    #[arg(long, value_name = "ZONE", value_parser = TimeZone::get)]
+    time_zone: Option<TimeZone>,
+
+    /// The policy for a tick that is due while an earlier run is active
+    #[arg(long, value_enum, value_name = "POLICY", default_value_t = OverlapOption::Forbid)]
+    overlap: OverlapOption,
+
+    /// Record a tick as missed if it cannot start within this time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    starting_deadline: Option<Duration>,
+
+    /// Kill a run that takes longer than this
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    timeout: Option<Duration>,
+
+    /// Run a tick again if its runner died
+    #[arg(long)]
+    retry_interrupted: bool,
+
+    #[command(flatten)]
+    command: CommandLine,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum OverlapOption {
+    Forbid,
+    Allow,
+    Replace,
+}
+
+/// Validates a cron expression, so that a mistake is reported before connecting.
+fn expression(text: &str) -> Result<String, Error> {
+    Schedule::at("/schedule", text).map(|_| text.to_owned())
+}
+
+impl CronOptions {
+    fn schedule(&self) -> Result<Schedule, Error> {
+        let overlap = match self.overlap {
+            OverlapOption::Forbid => Overlap::Forbid,
+            OverlapOption::Allow => Overlap::Allow,
+            OverlapOption::Replace => Overlap::Replace,
+        };
+        let mut schedule = Schedule::at(&self.path, &self.expression)?
+            .id(values::process_name())
+            .time_zone(self.time_zone.clone().unwrap_or(TimeZone::UTC))
+            .overlap(overlap)
+            .stop_grace(REPLACE_TIMEOUT);
+        if let Some(deadline) = self.starting_deadline {
+            schedule = schedule.starting_deadline(deadline);
+        }
+        if let Some(limit) = self.timeout {
+            schedule = schedule.timeout(limit);
+        }
+        Ok(if self.retry_interrupted { schedule.retry_interrupted() } else { schedule })
+    }
+}
+
+pub(crate) async fn cron(options: &CronOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    let schedule = options.schedule()?.on(&session.client);
+    let forwarded = broadcast::Sender::new(MAX_PENDING_SIGNALS);
+    let (shutdown, mut requested) = watch::channel(());
+    let requested = async move { requested.changed().await.unwrap_or(()) };
+    let mut running =
+        pin!(schedule.run_until(requested, |tick| run_tick(options, session, tick, forwarded.subscribe())));
+    loop {
+        tokio::select! {
+            ended = &mut running => return ended.map(|()| 0).map_err(RunError::from),
+            signal = signals.recv() => {
+                let is_idle = forwarded.send(signal).is_err();
+                if is_shutdown(signal) || (is_idle && signal == Signal::HUP) {
+                    shutdown.send_replace(());
+                }
+            }
+        }
+    }
+}
+
+async fn run_tick(
+    options: &CronOptions,
+    session: &Session,
+    tick: Tick,
+    signals: broadcast::Receiver<Signal>,
+) -> Result<(), HandlerError> {
+    tokio::select! {
+        biased;
+        () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
+        () = session.confirm() => {}
+    }
+    let mut command = options.command.build();
+    command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_TICK", tick.scheduled().to_string());
+    command.env(TOKEN_VARIABLE, tick.token().number().to_string());
+    let mut job = Job::start(command).await?;
+    let doubt = tokio::select! {
+        biased;
+        doubt = session.doubt_or(tick.lost()) => doubt,
+        status = wait_or_replace(&mut job, &tick, signals) => {
+            return match exit_code(status?) {
+                0 => Ok(()),
+                code => Err(format!("the command exited with {code}").into()),
+            };
+        }
+    };
+    job.stop(doubt.kill_at).await;
+    Err(format!("the command was stopped: {}", doubt.reason).into())
+}
+
+/// Forwards signals until the command exits. Stops the command if the next tick replaces it.
+async fn wait_or_replace(
+    job: &mut Job,
+    tick: &Tick,
+    mut signals: broadcast::Receiver<Signal>,
+) -> Result<ExitStatus, RunError> {
+    loop {
+        tokio::select! {
+            biased;
+            () = tick.stop_requested() => break,
+            Ok(signal) = signals.recv() => job.signal(signal),
+            status = job.wait() => return status,
+        }
+    }
+    job.stop(Instant::now() + REPLACE_TIMEOUT).await;
+    job.wait().await
+}

@@ -1,0 +1,29 @@
+//! The `menagerie-run` program, which makes the recipes available to shell scripts and to programs in any language.
+//!
+//! This library exists for the program and its tests. It has no stable API; applications use `menagerie-recipes`.
+
+/// Prints a line to standard error, after the program's name. Unlike `eprintln!`, it does not panic if the stream is
+/// closed.
+macro_rules! note {
+    ($($text:tt)*) => {{
+        use std::io::Write as _;
+        let line = format!($($text)*).replace('\n', " ");
+        let _ = std::io::stderr().write_all(format!("menagerie-run: {line}\n").as_bytes());
+    }};
+}
+
+mod cron;
+mod error;
+mod job;
+mod lock;
+mod program;
+mod register;
+mod session;
+mod signals;
+mod tasks;
+mod values;
+mod watch;
+mod watchdog;
+mod worker;
+
+pub use program::run;

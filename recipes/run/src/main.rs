@@ -1,0 +1,5 @@
+//! The `menagerie-run` executable.
+
+fn main() -> std::process::ExitCode {
+    menagerie_run::run()
+}

@@ -1,0 +1,221 @@
+//! Parses the command line, connects, and dispatches to a subcommand.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use futures_util::FutureExt;
+use tracing_subscriber::EnvFilter;
+
+use crate::error::{Outcome, RunError};
+use crate::session::{ConnectOptions, Session};
+use crate::signals::Signals;
+use crate::{cron, lock, register, tasks, watch, watchdog, worker};
+
+const LOG_VARIABLE: &str = "MENAGERIE_LOG";
+
+const ABOUT: &str = "Run a command under a lock, as a leader, on a schedule or as a worker, on Menagerie or ZooKeeper";
+
+const AFTER_HELP: &str = "\
+Examples:
+  menagerie-run lock /locks/backup --no-wait -- ./backup.sh
+  menagerie-run leader /elections/mailer -- ./mailer
+  menagerie-run cron /schedules/report '30 2 * * *' -- ./report.sh
+  menagerie-run worker resize -- convert - -resize 64x64 -
+
+A DURATION is a number of seconds, or a number and ms, s, m, h or d. MENAGERIE_LOG sets the log filter.
+
+Exit codes: that of the command, or 128 plus the signal that ended it. Otherwise:
+  1    a task failed or was not found
+  122  no server is reachable
+  123  the lock was lost
+  124  the lock was not acquired
+  125  bad arguments, or another failure of menagerie-run
+  126  the command cannot be executed
+  127  the command was not found";
+
+const HOLDER_HELP: &str = "\
+The command runs in its own process group, with the fencing token in MENAGERIE_TOKEN. If the servers do not confirm \
+the session for half of its timeout, the group gets SIGTERM, and SIGKILL before the session can expire. The group is \
+also killed when the command exits or menagerie-run dies. Signals are forwarded.";
+
+const CRON_HELP: &str = "\
+The environment has the tick's time in MENAGERIE_TICK and the fencing token in MENAGERIE_TOKEN. The command is stopped \
+as under `lock` if the session is in doubt. `menagerie cli recipes PATH` shows the last runs.";
+
+const WORKER_HELP: &str = "\
+The command reads the task's input from standard input, and its standard output is the result. Exit code 65 fails the \
+task permanently, and any other nonzero code fails one attempt. The environment has MENAGERIE_TASK, MENAGERIE_ATTEMPT \
+and the fencing token MENAGERIE_TOKEN.";
+
+const WATCH_HELP: &str = "\
+The command reads the znode's data from standard input. MENAGERIE_VERSION is the znode's version, or empty if it does \
+not exist. Changes during a run cause one more run.";
+
+#[derive(Parser)]
+#[command(name = "menagerie-run", bin_name = "menagerie-run", version, about = ABOUT, after_help = AFTER_HELP)]
+#[command(arg_required_else_help = false)]
+struct Cli {
+    #[command(flatten)]
+    connect: ConnectOptions,
+    #[command(subcommand)]
+    command: CliCommand,
+}
+
+#[derive(Subcommand)]
+enum CliCommand {
+    #[command(flatten)]
+    Service(ServiceCommand),
+    #[command(flatten)]
+    Task(TaskCommand),
+    /// Print the completion script for a shell
+    Completions {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Man { directory: PathBuf },
+}
+
+// The subcommands that hold znodes, and therefore handle signals.
+#[derive(Subcommand)]
+enum ServiceCommand {
+    /// Run a command once, while holding a lock
+    #[command(after_help = HOLDER_HELP)]
+    Lock(lock::LockOptions),
+    /// Run a command whenever this process is the leader, until the command exits
+    #[command(after_help = HOLDER_HELP)]
+    Leader(lock::LeaderOptions),
+    /// Run a command on a schedule, on one of the processes that share it
+    #[command(after_help = CRON_HELP)]
+    Cron(cron::CronOptions),
+    /// Run a command, and list it in service discovery
+    Register(register::RegisterOptions),
+    /// Run a command now, and after each change of a znode
+    #[command(after_help = WATCH_HELP)]
+    Watch(watch::WatchOptions),
+    /// Assign tasks to workers; one of the running masters is active
+    Master(tasks::ClusterOptions),
+    /// Run a command for each task of one kind
+    #[command(after_help = WORKER_HELP)]
+    Worker(worker::WorkerOptions),
+}
+
+#[derive(Subcommand)]
+enum TaskCommand {
+    /// Submit the standard input as a task, and print the task's name
+    Submit(tasks::SubmitOptions),
+    /// Wait for tasks, print their outputs, and delete them
+    Result(tasks::NamedTasks),
+    /// List the tasks and their states
+    Tasks(tasks::ListOptions),
+    /// Cancel tasks
+    Cancel(tasks::NamedTasks),
+    /// Submit dead letters again, and print the names of the new tasks
+    Requeue(tasks::NamedTasks),
+}
+
+/// Parses the command line, runs the subcommand, and returns the exit code of the process.
+pub fn run() -> ExitCode {
+    let code = try_run().unwrap_or_else(|error| {
+        if !matches!(error, RunError::Interrupted(_)) {
+            note!("{error}");
+        }
+        error.exit_code()
+    });
+    code.into()
+}
+
+fn try_run() -> Outcome {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(RunError::io("start the async runtime"))?;
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == watchdog::ARGUMENT) {
+        let _context = runtime.enter();
+        return watchdog::run();
+    }
+    let Cli { connect, command } = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) if error.use_stderr() => return Err(usage_error(&error)),
+        Err(help) => help.exit(),
+    };
+    connect.kerberos_environment().ensure_set().map_err(RunError::io("restart with the Kerberos environment"))?;
+    if std::env::var_os(LOG_VARIABLE).is_some() {
+        start_logging(EnvFilter::from_env(LOG_VARIABLE));
+    }
+    let outcome = match command {
+        CliCommand::Service(command) => runtime.block_on(Box::pin(run_service(&command, &connect))),
+        CliCommand::Task(command) => runtime.block_on(Box::pin(run_task_command(&command, &connect))),
+        CliCommand::Completions { shell } => {
+            // Generate into a buffer, because `clap_complete` panics if a write fails.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "menagerie-run", &mut script);
+            tasks::print(&script).map(|()| 0)
+        }
+        CliCommand::Man { directory } => {
+            clap_mangen::generate_to(Cli::command(), directory).map(|()| 0).map_err(RunError::io("write the manual"))
+        }
+    };
+    // Do not wait for blocking threads: one may still be resolving a host name.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn run_service(command: &ServiceCommand, connect: &ConnectOptions) -> Outcome {
+    let signals = &mut Signals::install()?;
+    let session: &Session = &signals.unless_interrupted(connect.connect()).await??;
+    // `lock` shares its standard error with a short job, and reports each failure itself.
+    if !matches!(command, ServiceCommand::Lock(_)) {
+        start_logging(EnvFilter::new("warn"));
+    }
+    let outcome = match command {
+        ServiceCommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
+        ServiceCommand::Leader(options) => lock::leader(options, session, signals).boxed_local(),
+        ServiceCommand::Cron(options) => cron::cron(options, session, signals).boxed_local(),
+        ServiceCommand::Register(options) => register::register(options, session, signals).boxed_local(),
+        ServiceCommand::Watch(options) => watch::watch(options, session, signals).boxed_local(),
+        ServiceCommand::Master(options) => worker::master(options, session, signals).boxed_local(),
+        ServiceCommand::Worker(options) => worker::worker(options, session, signals).boxed_local(),
+    }
+    .await;
+    session.close().await;
+    outcome
+}
+
+async fn run_task_command(command: &TaskCommand, connect: &ConnectOptions) -> Outcome {
+    let session = connect.connect().await?;
+    start_logging(EnvFilter::new("warn"));
+    let client = &session.client;
+    let outcome = match command {
+        TaskCommand::Submit(options) => tasks::submit(options, client).boxed_local(),
+        TaskCommand::Result(options) => tasks::result(options, client).boxed_local(),
+        TaskCommand::Tasks(options) => tasks::list(options, client).boxed_local(),
+        TaskCommand::Cancel(options) => tasks::cancel(options, client).boxed_local(),
+        TaskCommand::Requeue(options) => tasks::requeue(options, client).boxed_local(),
+    }
+    .await;
+    session.close().await;
+    outcome
+}
+
+/// Logs to standard error. Only the first call has an effect.
+fn start_logging(filter: EnvFilter) {
+    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false).try_init();
+}
+
+/// Shortens clap's message to its first paragraph, on one line.
+fn usage_error(error: &clap::Error) -> RunError {
+    let text = error.to_string();
+    let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
+    RunError::Usage(format!("{}; see --help", lines.join(" ").trim_start_matches("error: ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_line_definition_is_consistent() {
+        Cli::command().debug_assert();
+    }
+}

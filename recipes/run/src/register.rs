@@ -1,0 +1,105 @@
+//! The subcommand `register`, which lists a command in service discovery while it runs.
+
+use std::time::Duration;
+
+use menagerie_recipes::Error;
+use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::error::{Outcome, exit_code};
+use crate::job::{CommandLine, Job};
+use crate::session::Session;
+use crate::signals::{Signals, is_shutdown};
+use crate::values;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the port may stay closed before a message says that the service is not registered.
+const PROBE_NOTICE_DELAY: Duration = Duration::from_secs(10);
+/// How long an unreachable server may delay the shutdown of the command.
+const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The options of `register`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RegisterOptions {
+    /// The name of the service
+    service: String,
+
+    /// The port on which the command listens
+    #[arg(long, value_name = "N")]
+    port: u16,
+
+    /// The address that clients connect to; the default is the host name
+    #[arg(long, value_name = "HOST")]
+    address: Option<String>,
+
+    /// The instance id; the default is random
+    #[arg(long)]
+    id: Option<String>,
+
+    /// The znode of the registry
+    #[arg(long, value_name = "PATH", default_value = "/services", value_parser = values::znode_path)]
+    base: String,
+
+    /// Register at once, instead of when the port accepts a TCP connection
+    #[arg(long)]
+    no_probe: bool,
+
+    /// The time between unregistering and forwarding a shutdown signal, in which clients move away
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = values::duration)]
+    drain: Duration,
+
+    #[command(flatten)]
+    command: CommandLine,
+}
+
+impl RegisterOptions {
+    async fn register(&self, session: &Session) -> Result<RegistrationGuard<()>, Error> {
+        let address = self.address.clone().unwrap_or_else(values::host_name);
+        if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
+            note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
+            wait_for_port(&address, self.port).await;
+        }
+        let mut instance = ServiceInstance::new(&self.service).address(address).port(self.port);
+        if let Some(id) = &self.id {
+            instance = instance.id(id);
+        }
+        ServiceRegistry::<()>::at(&self.base).on(&session.client).register(instance).await
+    }
+}
+
+async fn wait_for_port(address: &str, port: u16) {
+    while TcpStream::connect((address, port)).await.is_err() {
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+pub(crate) async fn register(options: &RegisterOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    let mut job = Job::start(options.command.build()).await?;
+    let (mut registering, mut registration) = (Box::pin(options.register(session)), None);
+    let shutdown = loop {
+        tokio::select! {
+            status = job.wait() => return status.map(exit_code),
+            registered = &mut registering, if registration.is_none() => registration = Some(registered?),
+            signal = signals.recv() => {
+                if is_shutdown(signal) {
+                    break signal;
+                }
+                job.signal(signal);
+            }
+        }
+    };
+    drop(registering);
+    if let Some(registration) = registration {
+        let drained = async {
+            if !matches!(timeout(UNREGISTER_TIMEOUT, registration.unregister()).await, Ok(Ok(()))) {
+                note!("cannot unregister {}; it stays listed until the session expires", options.service);
+            }
+            sleep(options.drain).await;
+        };
+        // A second signal skips the rest of the wait.
+        let _ = signals.unless_interrupted(drained).await;
+    }
+    job.signal(shutdown);
+    job.forward_signals(signals).await.map(exit_code)
+}

@@ -1,0 +1,160 @@
+//! Connects to the servers, and decides when the session is in doubt.
+//!
+//! The client's pings do not prove that the session is alive: a follower that is partitioned from the leader still
+//! answers them while the leader expires the session. A `sync` is answered only through the leader, so the runner sends
+//! one every tenth of the session timeout T, and counts from the send time of the last one that was answered.
+//!
+//! A follower reports its active sessions to the leader every half tick, which is at most T/4 with the default
+//! `minSessionTimeout`. The leader has therefore seen activity that is at most T/4 + T/10 older than that `sync`, and
+//! cannot expire the session until 65% of T after it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use menagerie_core::client::credentials::SaslCredentials;
+use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, WeakClient};
+use menagerie_core::security::kerberos::KerberosEnvironment;
+use menagerie_recipes::LossSignal;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::error::RunError;
+use crate::values;
+
+const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an exiting runner waits for the server to confirm the end of the session.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The interval between syncs, in percent of the session timeout.
+const SYNC_PERCENT: u32 = 10;
+/// A command starts only if the last answered sync is younger than this, in percent of the session timeout.
+const START_PERCENT: u32 = 25;
+/// The age of the last answered sync at which the command gets SIGTERM, in percent of the session timeout.
+const TERM_PERCENT: u32 = 50;
+/// The age of the last answered sync at which the command gets SIGKILL, in percent of the session timeout.
+const KILL_PERCENT: u32 = 65;
+
+/// The options that all subcommands share.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ConnectOptions {
+    /// Connect string: host:port, separated by commas, and an optional /chroot
+    #[arg(long, global = true, value_name = "HOSTS", default_value = DEFAULT_HOSTS, help_heading = "Connection")]
+    #[arg(env = CONNECT_VARIABLE, hide_env_values = true)]
+    server: String,
+
+    /// Session timeout to request; a dead holder blocks the others for this long
+    #[arg(long, global = true, value_name = "DURATION", default_value = "30s", help_heading = "Connection")]
+    #[arg(value_parser = values::duration)]
+    session_timeout: Duration,
+
+    /// Keep trying to connect for this long. By default, fail at once if all servers refuse, and otherwise after ten
+    /// seconds
+    #[arg(long, global = true, value_name = "DURATION", value_parser = values::duration, help_heading = "Connection")]
+    connect_timeout: Option<Duration>,
+
+    /// Authenticate with SASL, using the `Client` section of this JAAS file
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
+    jaas: Option<PathBuf>,
+
+    /// Read the TLS and SASL settings from this Java client properties file
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
+    client_configuration: Option<PathBuf>,
+}
+
+impl ConnectOptions {
+    pub(crate) fn kerberos_environment(&self) -> KerberosEnvironment {
+        SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Session, RunError> {
+        let properties = self.client_configuration.as_deref();
+        let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
+        let builder = match self.connect_timeout {
+            Some(limit) => builder.connect_timeout(limit).wait_for_servers(),
+            None => builder.connect_timeout(DEFAULT_CONNECT_TIMEOUT),
+        };
+        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(RunError::usage)?;
+        let builder = credentials.apply_to(builder).map_err(RunError::usage)?;
+        let builder = builder.tls_from(properties).map_err(RunError::usage)?;
+        // Creating a session also goes through the leader, so it counts as the first sync.
+        let (sender, confirmed) = watch::channel(Instant::now());
+        let client = builder.connect().await.map_err(|error| {
+            if error.is_refused() || error.is_timeout() {
+                RunError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
+            } else {
+                RunError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
+            }
+        })?;
+        client.spawn(keep_syncing(client.downgrade(), sender));
+        Ok(Session { client, confirmed })
+    }
+}
+
+/// The reason why a command must stop, and the time by which it must be dead.
+pub(crate) struct Doubt {
+    pub(crate) reason: String,
+    pub(crate) kill_at: Instant,
+}
+
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    /// The send time of the last answered sync.
+    confirmed: watch::Receiver<Instant>,
+}
+
+impl Session {
+    /// Returns the time at which the last answered sync is `percent` of the session timeout old.
+    fn deadline(&self, percent: u32) -> Instant {
+        *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100
+    }
+
+    /// Waits until the session is certain to last long enough to start and stop a command.
+    pub(crate) async fn confirm(&self) {
+        let mut changes = self.confirmed.clone();
+        while self.deadline(START_PERCENT) <= Instant::now() {
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Resolves when the session may be about to expire.
+    pub(crate) async fn doubt(&self) -> Doubt {
+        while Instant::now() < self.deadline(TERM_PERCENT) {
+            sleep_until(self.deadline(TERM_PERCENT)).await;
+        }
+        let reason = "the session was not confirmed for half of its timeout".to_owned();
+        Doubt { reason, kill_at: self.deadline(KILL_PERCENT) }
+    }
+
+    /// Resolves when the session may be about to expire, or a guard is `lost`.
+    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> Doubt {
+        tokio::select! {
+            biased;
+            // Another process may already hold the resource, so there is no time for a graceful shutdown.
+            loss = lost => Doubt { reason: loss.to_string(), kill_at: Instant::now() },
+            doubt = self.doubt() => doubt,
+        }
+    }
+
+    /// Ends the session, which releases everything that it holds. If no server responds, the session expires instead.
+    pub(crate) async fn close(&self) {
+        if !self.client.has_ended() {
+            let _ = timeout(CLOSE_TIMEOUT, self.client.close()).await;
+        }
+    }
+}
+
+async fn keep_syncing(client: WeakClient, confirmed: watch::Sender<Instant>) {
+    while let Some(strong) = client.upgrade().filter(|client| !client.has_ended()) {
+        let (sent, interval) = (Instant::now(), strong.negotiated_timeout() * SYNC_PERCENT / 100);
+        if strong.sync("/").await.is_ok() {
+            confirmed.send_replace(sent);
+            sleep_until(sent + interval).await;
+        } else {
+            // Retry soon, so that a short outage uses little of the time until SIGTERM.
+            sleep(interval / 10).await;
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Receives the signals that are forwarded to the command.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind};
+
+use crate::error::RunError;
+
+const FORWARDED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
+/// Signals that are discarded, because a suspended runner could not stop its command.
+const SUSPENDING: [Signal; 1] = [Signal::TSTP];
+
+/// Returns `true` if `signal` asks a process to exit. Many daemons reload on SIGHUP, so it is not included.
+pub(crate) fn is_shutdown(signal: Signal) -> bool {
+    [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal)
+}
+
+pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// Installs the handlers, for the rest of the process's life.
+    ///
+    /// A signal that this process inherited as ignored, as under `nohup`, stays ignored for the command too.
+    pub(crate) fn install() -> Result<Self, RunError> {
+        let ignored = ignored_mask();
+        let is_handled = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
+        for signal in SUSPENDING.into_iter().filter(is_handled) {
+            drop(catch(signal)?);
+        }
+        let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
+        receivers.collect::<Result<_, RunError>>().map(Signals)
+    }
+
+    /// Waits for the next signal. Cancel safe.
+    pub(crate) async fn recv(&mut self) -> Signal {
+        poll_fn(|context| {
+            for (signal, receiver) in &mut self.0 {
+                if receiver.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Waits for a signal that ends this process while no command runs. Cancel safe.
+    pub(crate) async fn interrupt(&mut self) -> Signal {
+        loop {
+            let signal = self.recv().await;
+            if is_shutdown(signal) || signal == Signal::HUP {
+                return signal;
+            }
+        }
+    }
+
+    /// Runs `work`, and cancels it if an [interrupt](Signals::interrupt) arrives first.
+    pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunError> {
+        tokio::select! {
+            biased;
+            signal = self.interrupt() => Err(RunError::Interrupted(signal)),
+            output = work => Ok(output),
+        }
+    }
+}
+
+/// Replaces the default action of `signal` permanently. The signal is discarded if the receiver is dropped.
+pub(crate) fn catch(signal: Signal) -> Result<unix::Signal, RunError> {
+    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(RunError::io("install a signal handler"))
+}
+
+/// Returns the ignored signals, with bit `n - 1` for signal `n`. It is empty on systems without Linux's `/proc`.
+#[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+fn ignored_mask() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
+}

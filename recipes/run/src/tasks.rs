@@ -1,0 +1,205 @@
+//! The subcommands that submit and manage master-worker tasks.
+
+use std::io::{self, Read, Write};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use menagerie_recipes::master_worker::{TaskClient, TaskResults};
+use menagerie_recipes::{Bytes, Client};
+
+use crate::error::{EXIT_TASK_FAILED, Outcome, RunError};
+use crate::values;
+
+/// The option that selects a master-worker cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ClusterOptions {
+    /// The root znode of the master-worker cluster
+    #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
+    pub(crate) root: String,
+}
+
+impl ClusterOptions {
+    fn tasks(&self, client: &Client) -> TaskClient {
+        TaskClient::new().on(client).root(&self.root)
+    }
+}
+
+/// The options of `submit`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SubmitOptions {
+    /// The kind of task
+    kind: String,
+
+    /// Submit one task for each line of the input
+    #[arg(long)]
+    lines: bool,
+
+    /// Wait for the tasks, and print their outputs instead of their names
+    #[arg(long)]
+    wait: bool,
+
+    /// An idempotency key: while a task with this key exists, no second one is submitted
+    #[arg(long, conflicts_with = "lines")]
+    key: Option<String>,
+
+    /// The time limit of each attempt
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    timeout: Option<Duration>,
+
+    /// The number of attempts that may fail
+    #[arg(long, value_name = "N", default_value_t = 3)]
+    max_attempts: u32,
+
+    /// Tasks with a higher priority are assigned first
+    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
+    priority: i32,
+
+    /// Delay the first attempt
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    delay: Option<Duration>,
+
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+/// The options of `tasks`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListOptions {
+    /// List the dead letters instead: name, kind and last error
+    #[arg(long)]
+    dead: bool,
+
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+/// The options of the subcommands that act on existing tasks.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NamedTasks {
+    /// The names that `submit` printed
+    #[arg(required = true, value_name = "TASK")]
+    names: Vec<String>,
+
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome {
+    // The two builders have the same methods, but no common trait.
+    macro_rules! with_options {
+        ($builder:expr) => {{
+            let mut builder = $builder.max_attempts(options.max_attempts).priority(options.priority);
+            if let Some(limit) = options.timeout {
+                builder = builder.timeout(limit);
+            }
+            if let Some(delay) = options.delay {
+                builder = builder.delay(delay);
+            }
+            builder
+        }};
+    }
+    let mut input = Vec::new();
+    // Blocking is harmless here: the session has its own thread, and this process runs no command.
+    io::stdin().read_to_end(&mut input).map_err(RunError::io("read the standard input"))?;
+    let tasks = options.cluster.tasks(client);
+    if !options.lines {
+        let mut builder = with_options!(tasks.submit_raw(&options.kind, input));
+        if let Some(key) = &options.key {
+            builder = builder.key(key);
+        }
+        let task = builder.await?;
+        if options.wait {
+            return print_outputs(tasks.attach_all_raw([task.name().to_owned()]).await?).await;
+        }
+        return print_line(task.name()).map(|()| 0);
+    }
+    let lines: Vec<Bytes> = input.split_inclusive(|byte| *byte == b'\n').map(Bytes::copy_from_slice).collect();
+    let count = lines.len();
+    let mut results = with_options!(tasks.submit_all_raw(&options.kind, lines)).await?;
+    if options.wait {
+        return print_outputs(results).await;
+    }
+    let mut rejected = 0;
+    for index in 0..count {
+        match results.name(index) {
+            Some(name) => print_line(name)?,
+            None => rejected += 1,
+        }
+    }
+    // The stream yields the errors of the rejected tasks first.
+    for _ in 0..rejected {
+        if let Some((index, Err(error))) = results.next().await {
+            note!("line {} was not submitted: {error}", index + 1);
+        }
+    }
+    Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
+}
+
+pub(crate) async fn result(options: &NamedTasks, client: &Client) -> Outcome {
+    print_outputs(options.cluster.tasks(client).attach_all_raw(options.names.clone()).await?).await
+}
+
+/// Prints the outputs in the order in which the tasks finish, and a message for each task that has none.
+async fn print_outputs(mut results: TaskResults<Bytes>) -> Outcome {
+    let mut code = 0;
+    while let Some((_, outcome)) = results.next().await {
+        match outcome {
+            Ok(output) => print(&output)?,
+            Err(error) => {
+                note!("{error}");
+                code = EXIT_TASK_FAILED;
+            }
+        }
+    }
+    Ok(code)
+}
+
+pub(crate) async fn list(options: &ListOptions, client: &Client) -> Outcome {
+    let tasks = options.cluster.tasks(client);
+    if options.dead {
+        for letter in tasks.dead_letters().await? {
+            print_line(&format!("{}\t{}\t{}", letter.task, letter.kind, letter.error))?;
+        }
+    } else {
+        for (name, status) in tasks.list().await? {
+            print_line(&format!("{name}\t{status}"))?;
+        }
+    }
+    Ok(0)
+}
+
+pub(crate) async fn cancel(options: &NamedTasks, client: &Client) -> Outcome {
+    let (tasks, mut code) = (options.cluster.tasks(client), 0);
+    for name in &options.names {
+        if !tasks.attach_raw(name).await?.cancel().await? {
+            note!("{name} was not cancelled: it has finished or does not exist");
+            code = EXIT_TASK_FAILED;
+        }
+    }
+    Ok(code)
+}
+
+pub(crate) async fn requeue(options: &NamedTasks, client: &Client) -> Outcome {
+    let (tasks, mut code) = (options.cluster.tasks(client), 0);
+    for name in &options.names {
+        match tasks.requeue_raw(name).await {
+            Ok(task) => print_line(task.name())?,
+            Err(error @ menagerie_recipes::Error::DeadLetterNotFound { .. }) => {
+                note!("{error}");
+                code = EXIT_TASK_FAILED;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(code)
+}
+
+/// Prints `text` as one line, even if it quotes an error message of several lines.
+fn print_line(text: &str) -> Result<(), RunError> {
+    print((text.replace('\n', " ") + "\n").as_bytes())
+}
+
+pub(crate) fn print(bytes: &[u8]) -> Result<(), RunError> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(RunError::io("write the output"))
+}

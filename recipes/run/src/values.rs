@@ -1,0 +1,49 @@
+//! Parsers and defaults for command-line values.
+
+use std::time::Duration;
+
+use menagerie_core::wire::path::{self, PathError};
+
+/// The longest accepted duration: ten years. It keeps the arithmetic on instants from overflowing.
+const MAX_DURATION: Duration = Duration::from_hours(10 * 365 * 24);
+
+/// Parses a duration as `timeout(1)` does: a number with an optional unit. It also accepts `ms`.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86_400.0)];
+    let with_unit = units.into_iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)));
+    let (number, seconds) = with_unit.unwrap_or((text, 1.0));
+    let parsed = number.parse::<f64>().ok().and_then(|number| Duration::try_from_secs_f64(number * seconds).ok());
+    parsed
+        .map(|parsed| parsed.min(MAX_DURATION))
+        .ok_or("expected a number of seconds, or a number and ms, s, m, h or d")
+}
+
+pub(crate) fn znode_path(text: &str) -> Result<String, PathError> {
+    path::validate(text).map(|()| text.to_owned())
+}
+
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Returns the name by which operators can find this process: the host name and the process id.
+pub(crate) fn process_name() -> String {
+    format!("{}-{}", host_name(), std::process::id())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_the_units_of_timeout() {
+        for (text, seconds) in [("0", 0), ("3", 3), ("2s", 2), ("1.5m", 90), ("2h", 7200), ("1d", 86_400)] {
+            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
+        assert_eq!(duration("1e15"), Ok(MAX_DURATION));
+        for text in ["", "s", "-1", "nan", "1 s", "1w"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
+}

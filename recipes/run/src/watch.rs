@@ -1,0 +1,79 @@
+//! The subcommand `watch`, which runs a command after each change of a znode.
+
+use std::process::Stdio;
+
+use futures_util::FutureExt;
+use menagerie_recipes::cache::{CacheBuilder, CacheSnapshot};
+use menagerie_recipes::codec::Raw;
+use menagerie_recipes::{Bytes, Error};
+
+use crate::error::{Outcome, RunError, exit_code};
+use crate::job::{CommandLine, Job, PATH_VARIABLE};
+use crate::session::Session;
+use crate::signals::Signals;
+use crate::values;
+
+/// The options of `watch`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WatchOptions {
+    /// The znode to watch; it need not exist
+    #[arg(value_parser = values::znode_path)]
+    path: String,
+
+    /// Also watch all znodes below it
+    #[arg(short = 'R', long)]
+    recursive: bool,
+
+    #[command(flatten)]
+    command: CommandLine,
+}
+
+pub(crate) async fn watch(options: &WatchOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
+    let builder = if options.recursive { builder } else { builder.depth(0) };
+    let cache = signals.unless_interrupted(builder.into_future()).await??;
+    signals.unless_interrupted(cache.ready()).await??;
+    let (mut events, mut handled) = (cache.events(), None);
+    loop {
+        // One run covers all changes so far.
+        while let Some(Some(event)) = events.next().now_or_never() {
+            event?;
+        }
+        let snapshot = cache.snapshot();
+        if let Some((_, error)) = snapshot.unreadable().find(|(path, _)| *path == options.path) {
+            return Err(error.clone().into());
+        }
+        let state = Some(snapshot.iter().map(|node| (node.path.clone(), node.stat.mzxid)).collect::<Vec<_>>());
+        if state == handled {
+            signals.unless_interrupted(events.next()).await?.ok_or(Error::SessionExpired)??;
+            continue;
+        }
+        handled = state;
+        if let Some(code) = run_once(options, &snapshot, signals).await? {
+            return Ok(code);
+        }
+    }
+}
+
+/// Runs the command. Returns its exit code if it was sent a shutdown signal.
+async fn run_once(
+    options: &WatchOptions,
+    snapshot: &CacheSnapshot<Bytes>,
+    signals: &mut Signals,
+) -> Result<Option<u8>, RunError> {
+    let node = snapshot.get(&options.path);
+    let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
+    let mut command = options.command.build();
+    command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
+    let mut job = Job::start(command).await?;
+    let input = job.feed(node.map(|node| node.value.clone()).unwrap_or_default());
+    let ((), status) = tokio::join!(input, job.forward_signals(signals));
+    let code = exit_code(status?);
+    if job.is_shutting_down() {
+        return Ok(Some(code));
+    }
+    if code != 0 {
+        note!("the command exited with {code}; it runs again at the next change of {}", options.path);
+    }
+    Ok(None)
+}

@@ -1,0 +1,72 @@
+//! The watchdog: a second process that kills the command if the runner dies, even by SIGKILL.
+//!
+//! The watchdog starts first and leads the process group that the command then joins, so the command is never
+//! unsupervised. Its standard input is a pipe from the runner, which the kernel closes when the runner dies. Linux's
+//! parent-death signal cannot replace it, because that signal does not reach the command's own children.
+
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use rustix::process::{self, Pid, Signal};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+
+use crate::error::{Outcome, RunError};
+use crate::signals::{self, Signals};
+
+/// The first argument of a watchdog process.
+pub(crate) const ARGUMENT: &str = "--watchdog";
+
+/// The runner's handle to a watchdog process. Dropping it makes the watchdog kill the process group.
+pub(crate) struct Watchdog {
+    process: Child,
+    /// The id of the watchdog and of its process group.
+    pub(crate) pid: Pid,
+}
+
+impl Watchdog {
+    /// Starts a watchdog, and waits until signals to its process group no longer end it.
+    pub(crate) async fn start() -> io::Result<Self> {
+        // Unlike the program's path, this link stays valid after an upgrade has replaced the file.
+        let link = PathBuf::from("/proc/self/exe");
+        let mut command = Command::new(if link.exists() { link } else { std::env::current_exe()? });
+        command.arg0("menagerie-run").arg(ARGUMENT).process_group(0);
+        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        let pid = pid_of(&process)?;
+        process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.read_u8().await?;
+        Ok(Watchdog { process, pid })
+    }
+
+    /// Makes the watchdog also kill the process group that the process `command` may create.
+    pub(crate) async fn add(&mut self, command: Pid) {
+        if let Some(pipe) = &mut self.process.stdin {
+            // The write fails only if the command has already killed its own process group.
+            let _ = pipe.write_all(command.as_raw_pid().to_string().as_bytes()).await;
+        }
+    }
+}
+
+pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
+    child.id().and_then(|id| Pid::from_raw(id as i32)).ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+/// Runs the watchdog process. Must be called inside a runtime.
+pub(crate) fn run() -> Outcome {
+    if process::getpgrp() != process::getpid() {
+        return Err(RunError::usage(format_args!("{ARGUMENT} is for internal use")));
+    }
+    let _forwarded = Signals::install()?;
+    // The terminal sends these to the whole group if the command uses the terminal.
+    let _terminal = (signals::catch(Signal::TTIN)?, signals::catch(Signal::TTOU)?);
+    io::stdout().write_all(b"\n").map_err(RunError::io("notify the runner"))?;
+    let mut command = String::new();
+    // An error also means that the runner is gone.
+    let _ = io::stdin().read_to_string(&mut command);
+    if let Some(group) = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw) {
+        let _ = process::kill_process_group(group, Signal::KILL);
+    }
+    process::kill_current_process_group(Signal::KILL)
+        .map_err(|error| RunError::io("kill the command")(error.into()))?;
+    Ok(0)
+}

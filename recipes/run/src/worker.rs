@@ -1,0 +1,128 @@
+//! The subcommands `master` and `worker`.
+
+use std::num::NonZeroUsize;
+use std::process::Stdio;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use menagerie_recipes::master_worker::{Master, TaskContext, Worker};
+use menagerie_recipes::{Bytes, Error, HandlerError};
+use tokio::io::AsyncReadExt;
+use tokio::process::ChildStdout;
+use tokio::sync::oneshot;
+
+use crate::error::{Outcome, exit_code};
+use crate::job::{CommandLine, Job, TOKEN_VARIABLE};
+use crate::session::Session;
+use crate::signals::Signals;
+use crate::tasks::ClusterOptions;
+use crate::values;
+
+/// The default limit of a znode's data. The recipe also rejects a smaller output if its record does not fit.
+const MAX_OUTPUT_BYTES: usize = 1 << 20;
+/// The exit code with which a command fails its task without a retry: `EX_DATAERR` in `sysexits.h`.
+const EXIT_PERMANENT_FAILURE: u8 = 65;
+
+/// The options of `worker`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WorkerOptions {
+    /// The kind of task to execute
+    kind: String,
+
+    /// The number of commands to run at a time
+    #[arg(short = 'j', long, value_name = "N", default_value = "1")]
+    concurrency: NonZeroUsize,
+
+    /// The worker's name; the default consists of the host name, the process id and a random suffix
+    #[arg(long)]
+    name: Option<String>,
+
+    /// How long running commands may take to finish after a shutdown signal
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = values::duration)]
+    grace_period: Duration,
+
+    #[command(flatten)]
+    cluster: ClusterOptions,
+
+    #[command(flatten)]
+    command: CommandLine,
+}
+
+pub(crate) async fn master(cluster: &ClusterOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    let (shutdown, requested) = oneshot::channel();
+    let master = Master::new().on(&session.client).root(&cluster.root);
+    run_until_signal(master.run_until(requested).boxed_local(), shutdown, signals).await
+}
+
+pub(crate) async fn worker(options: &WorkerOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
+    if let Some(name) = &options.name {
+        worker = worker.name(name);
+    }
+    let (command, session) = (options.command.clone(), session.clone());
+    let worker = worker
+        .concurrency(options.concurrency.get())
+        .grace_period(options.grace_period)
+        .handle_raw(&options.kind, move |input, context| execute(command, session, input, context));
+    let (shutdown, requested) = oneshot::channel();
+    run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await
+}
+
+/// Runs `service`. The first signal requests a graceful `shutdown`, and the second cancels the service.
+async fn run_until_signal(
+    mut service: LocalBoxFuture<'_, Result<(), Error>>,
+    shutdown: oneshot::Sender<()>,
+    signals: &mut Signals,
+) -> Outcome {
+    if let Ok(ended) = signals.unless_interrupted(&mut service).await {
+        ended?;
+    } else {
+        let _ = shutdown.send(());
+        signals.unless_interrupted(service).await??;
+    }
+    Ok(0)
+}
+
+/// Runs one attempt. The worker drops this future to cancel the attempt, which kills the command.
+async fn execute(
+    command: CommandLine,
+    session: Session,
+    input: Bytes,
+    context: TaskContext,
+) -> Result<Bytes, HandlerError> {
+    session.confirm().await;
+    let mut command = command.build();
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
+    command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
+    let mut job = Job::start(command).await?;
+    let (input, output) = (job.feed(input), read_output(job.take_stdout()));
+    let exited = async {
+        let doubt = tokio::select! {
+            biased;
+            doubt = session.doubt() => doubt,
+            status = job.wait() => return status.map_err(HandlerError::from),
+        };
+        job.stop(doubt.kill_at).await;
+        Err(HandlerError::from(format!("the command was stopped: {}", doubt.reason)))
+    };
+    let ((), output, status) = tokio::join!(input, output, exited);
+    let output = output?;
+    match exit_code(status?) {
+        0 => Ok(output),
+        code @ EXIT_PERMANENT_FAILURE => Err(HandlerError::permanent(format!("the command exited with {code}"))),
+        code => Err(format!("the command exited with {code}").into()),
+    }
+}
+
+/// Reads the command's output. Closes the pipe if the output is too large, so that the command gets SIGPIPE.
+async fn read_output(pipe: Option<ChildStdout>) -> Result<Bytes, HandlerError> {
+    let mut output = Vec::new();
+    if let Some(pipe) = pipe {
+        pipe.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut output).await?;
+    }
+    if output.len() > MAX_OUTPUT_BYTES {
+        return Err(HandlerError::permanent("the output exceeds 1 MiB; store it elsewhere and print its location"));
+    }
+    Ok(output.into())
+}
