@@ -41,6 +41,8 @@ pub struct ModelClient {
     session: i64,
     password: Option<Bytes>,
     last_zxid: Zxid,
+    /// The newest zxid in a watch event. It limits the next server, but not the watches to restore.
+    last_event_zxid: Zxid,
     xid: i32,
     open: bool,
     in_flight: VecDeque<(i32, ClientRequest)>,
@@ -85,7 +87,7 @@ impl ModelClient {
     pub fn connect_request(&self) -> Bytes {
         let request = ConnectRequest {
             protocol_version: 0,
-            last_zxid_seen: self.last_zxid,
+            last_zxid_seen: self.last_zxid.max(self.last_event_zxid),
             timeout_ms: self.timeout_ms,
             session_id: self.session,
             password: Some(self.password.clone().unwrap_or_else(|| Bytes::from_static(&[0; 16]))),
@@ -182,6 +184,7 @@ impl ModelClient {
     }
 
     fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: WatchEventType, path: String) {
+        self.last_event_zxid = self.last_event_zxid.max(zxid);
         if kind != WatchEventType::NodeChildrenChanged {
             self.data_watches.remove(&path);
             self.exist_watches.remove(&path);

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -26,7 +26,6 @@ struct QuorumProxyState {
     is_slow: AtomicBool,
     is_cut: AtomicBool,
     is_stopped: AtomicBool,
-    accepted: AtomicUsize,
     /// The learner's and the leader's end of each forwarded connection, and only the learner's end of the others.
     connections: Mutex<Vec<(TcpStream, Option<TcpStream>)>>,
 }
@@ -63,11 +62,6 @@ impl QuorumPortProxy {
             let _ = learner.shutdown(Shutdown::Both);
         }
     }
-
-    /// Returns the number of connections that the learner has opened.
-    pub fn accepted(&self) -> usize {
-        self.state.accepted.load(Ordering::SeqCst)
-    }
 }
 
 impl Drop for QuorumPortProxy {
@@ -81,7 +75,6 @@ impl Drop for QuorumPortProxy {
 
 impl QuorumProxyState {
     fn forward(self: &Arc<Self>, learner: TcpStream, target: SocketAddr) -> io::Result<()> {
-        self.accepted.fetch_add(1, Ordering::SeqCst);
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         let leader = if self.is_cut.load(Ordering::SeqCst) { None } else { Some(TcpStream::connect(target)?) };
         if let Some(leader) = &leader {

@@ -53,7 +53,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.sasl_exchange = sasl_exchange;
         let request = ConnectRequest {
             protocol_version: 0,
-            last_zxid_seen: self.last_zxid,
+            last_zxid_seen: self.newest_zxid_seen(),
             timeout_ms: i32::try_from(self.requested_timeout.as_millis()).unwrap_or(i32::MAX),
             session_id: if self.is_global { self.id } else { 0 },
             password: Some(Bytes::copy_from_slice(if self.is_global { &self.password } else { &[0; PASSWORD_LENGTH] })),

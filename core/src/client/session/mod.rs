@@ -176,6 +176,8 @@ pub(super) struct ClientSession<T, W> {
     timeout: Duration,
     requested_timeout: Duration,
     last_zxid: Zxid,
+    /// The newest zxid in a watch event. ZooKeeper reports it since 3.9.
+    last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
     valid_until: Option<SessionTime>,
     /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers a
@@ -262,6 +264,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             timeout: session_timeout,
             requested_timeout: session_timeout,
             last_zxid: resume.map_or(last_zxid, |resume| resume.last_zxid),
+            last_event_zxid: Zxid::ZERO,
             valid_until: None,
             attempts: 0,
             round_began: now,
@@ -396,6 +399,11 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Returns whether the session has ended. If so, the outputs already queued complete every call and watch.
     pub(super) fn is_ended(&self) -> bool {
         self.connection_state == ConnectionState::Ended
+    }
+
+    /// Returns the zxid that a server must have reached, so that no read is older than an earlier reply or event.
+    fn newest_zxid_seen(&self) -> Zxid {
+        self.last_zxid.max(self.last_event_zxid)
     }
 
     /// Returns a copy of the session's observable state.

@@ -63,7 +63,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         let next = outage.to_probe.last().cloned();
         let failure = match state {
             Some(ServingState::NotServing) => ConnectFailure::NoQuorum,
-            Some(ServingState::Serving(zxid)) if zxid < self.last_zxid => ConnectFailure::Behind(zxid),
+            Some(ServingState::Serving(zxid)) if zxid < self.newest_zxid_seen() => ConnectFailure::Behind(zxid),
             // The cause is unknown. The server may have regained its quorum in the meantime.
             _ => ConnectFailure::Closed,
         };

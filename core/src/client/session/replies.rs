@@ -63,7 +63,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
         let header = ReplyHeader::decode(&mut reader)?;
         match header.xid {
-            xid::NOTIFICATION => self.on_event(&WatcherEvent::decode(&mut reader)?),
+            xid::NOTIFICATION => self.on_event(header.zxid, &WatcherEvent::decode(&mut reader)?),
             xid::PING => {
                 let sent_at = self.pending_control.pings.pop_front();
                 self.acknowledge(sent_at);
@@ -115,9 +115,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.complete(request.responder, result);
     }
 
-    fn on_event(&mut self, event: &WatcherEvent) {
+    fn on_event(&mut self, zxid: Zxid, event: &WatcherEvent) {
         // Do not advance `last_zxid` for a notification. Other events of the same transaction may still be in flight,
         // and a reconnect must be able to request them.
+        self.last_event_zxid = self.last_event_zxid.max(zxid);
         let Some(kind) = EventKind::from_wire(event.kind) else {
             tracing::debug!(kind = event.kind, path = event.path, "ignoring notification of unknown type");
             return;

@@ -246,13 +246,15 @@ fn members_vote_over_a_connection_from_the_smaller_id() -> TestResult {
 #[test]
 fn new_leader_does_not_wait_for_its_dead_voter() -> TestResult {
     let mut ensemble = three()?.set("initLimit", "600").prepare()?;
-    let proxy = QuorumPortProxy::insert(&ensemble, 2, 3)?;
+    let proxy = QuorumPortProxy::insert(&ensemble, 1, 2)?;
     proxy.cut();
-    ensemble.start_members(&[2, 3])?;
-    ensemble.wait("member 2 did not follow member 3", |_| (proxy.accepted() > 0).then_some(()))?;
-    ensemble.kill_members(&[2])?;
-    ensemble.start_members(&[1])?;
-    leader_among(&ensemble, &[1, 3]).map(drop)
+    ensemble.start_members(&[1, 2])?;
+    ensemble
+        .wait("member 2 did not win", |it| it.member(2).log().contains("election finished leader=2").then_some(()))?;
+    ensemble.kill_members(&[1])?;
+    // Member 3 outranks member 2, so it does not simply adopt the vote that member 2 won with.
+    ensemble.start_members(&[3])?;
+    leader_among(&ensemble, &[2, 3]).map(drop)
 }
 
 /// Regression test: once its disk backlog was full, a leader with slow fsyncs made every write wait for them.

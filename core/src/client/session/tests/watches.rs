@@ -84,6 +84,22 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
     );
 }
 
+/// Regression test: after an event, the client could move to a server that did not have the change yet.
+#[test]
+fn next_server_must_have_the_change_that_an_event_reported() {
+    let mut harness = SessionHarness::connected(1);
+    let _watched = ["/a", "/b"].map(|path| harness.watch_at(path, WatchKind::Data));
+    for xid in harness.sent().into_iter().map(|request| request.xid) {
+        harness.reply(xid, 0x50, 0);
+    }
+    harness.notify(CHANGED, "/a", 0x60);
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
+    assert_eq!(harness.accept().last_zxid_seen, Zxid(0x60));
+    let restored = SetWatches::from_bytes(&harness.sent()[0].record).unwrap();
+    assert_eq!(restored.relative_zxid, Zxid(0x50), "the same transaction may have changed /b");
+}
+
 /// Regression test: the client stayed with a server that failed `setWatches`, so its watches never fired.
 #[test]
 fn failed_set_watches_reconnects_with_backoff() {
