@@ -3,9 +3,7 @@
 //! Start `menagerie server`, and run `cargo run -p menagerie-ecosystem --bin axum_service` in several terminals. The
 //! optional arguments are the address to listen on and register, and the grace period of a shutdown in seconds.
 
-use std::ops::ControlFlow;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{ops::ControlFlow, process::ExitCode, sync::Arc, time::Duration};
 
 use axum::{BoxError, Router, extract::State, http::StatusCode, routing::get};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
@@ -21,7 +19,15 @@ struct App {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), BoxError> {
+async fn main() -> ExitCode {
+    // The recipes report problems, such as an invalid configuration value, through `tracing`.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let Err(error) = Box::pin(serve()).await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
+async fn serve() -> Result<(), BoxError> {
     let mut arguments = std::env::args().skip(1);
     let listener = tokio::net::TcpListener::bind(arguments.next().as_deref().unwrap_or("127.0.0.1:0")).await?;
     let grace_period = Duration::from_secs(arguments.next().as_deref().unwrap_or("5").parse()?);

@@ -144,7 +144,7 @@ async fn schedule_is_shown_with_its_runners_and_history() -> TestResult {
     let inspect = async {
         eventually("a leader is elected", || async { Ok(schedule.status().await?) }, Option::is_some).await?;
         clock.send_replace(Timestamp::from_second(3 * 3600)?);
-        let expected = "schedule, leads: 1, next: 1, failed: 1, missed: 1";
+        let expected = "schedule, leads: 1, overdue: 1, failed: 1, missed: 2";
         eventually("the run fails", || summary(&service, &path), |line| line == expected).await?;
         run_recipes_command(&service, &path).await
     };

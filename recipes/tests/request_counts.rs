@@ -91,16 +91,16 @@ async fn leadership_costs_four_requests() -> TestResult {
 }
 
 #[tokio::test]
-async fn permit_costs_seven_requests() -> TestResult {
+async fn permit_costs_eight_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("pool"));
     Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&other).acquire().await?.release().await?;
     let mut requests = CountedClient::open(&service).await?;
     let permit = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&requests.client).acquire().await?;
     // Create the queue znode, read the configured permit count, list the queue, list and watch the leases, swap the
-    // queue znode for a lease, and watch the lease.
+    // queue znode for a lease, check that no lock uses the path, and watch the lease.
     let acquire = [OpCode::Create2, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::Multi];
-    requests.expect_requests("acquire", &[&acquire[..], &[OpCode::GetData]].concat()).await?;
+    requests.expect_requests("acquire", &[&acquire[..], &[OpCode::GetChildren, OpCode::GetData]].concat()).await?;
     permit.release().await?;
     requests.expect_requests("release", &[OpCode::Delete]).await?;
     requests.close().await

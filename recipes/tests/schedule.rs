@@ -164,9 +164,13 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
     hourly.clock.send_replace(at(HOUR + 61));
     hourly.outcomes(&[TickOutcome::Missed]).await?;
     hourly.runners.shutdown().await;
-    hourly.clock.send_replace(at(HOUR));
+    hourly.clock.send_replace(at(0));
+    let path = service.path("hourly");
+    let read_version = || async { TestResult::Ok(client.get_data(&path).await?.1.version) };
+    let before = read_version().await?;
     hourly.add_runner(pending());
-    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    eventually("the new leader writes the status", read_version, |version| *version > before).await?;
+    assert_eq!(hourly.outcomes(&[TickOutcome::Missed]).await?.next, at(2 * HOUR));
     assert_eq!(hourly.run_at(2 * HOUR + 60).await?.0.scheduled(), at(2 * HOUR));
     Ok(())
 }
@@ -220,6 +224,53 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
     assert_eq!(hourly.outcomes(&[TickOutcome::Succeeded]).await?.next, at(2 * HOUR));
     assert!(service.children(&service.path("hourly/runners")).await?.is_empty());
+    Ok(())
+}
+
+/// Regression test: the runner counted all missed ticks before it returned.
+#[tokio::test]
+async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    let (stop, stopped) = oneshot::channel::<()>();
+    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let now = at(1000 * 365 * DAY);
+    hourly.clock.send_replace(now);
+    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    drop(stop);
+    soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
+    assert!(hourly.outcomes(&[TickOutcome::Missed]).await?.next < now);
+    Ok(())
+}
+
+/// Regression test: a leader with another expression dropped the tick that was due, without a record.
+#[tokio::test]
+async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    hourly.clock.send_replace(at(HOUR));
+    let daily = Schedule::at(service.path("hourly"), "@daily")?;
+    hourly.schedule = daily.on(&client).manual_clock(hourly.clock.subscribe());
+    hourly.add_runner(pending());
+    let status = hourly.outcomes(&[TickOutcome::Missed]).await?;
+    assert_eq!((status.history[0].scheduled, status.missed, status.next), (at(HOUR), 1, at(DAY)));
+    Ok(())
+}
+
+/// Regression test: a new expression applied from the last handled tick on, so a tick in the past ran at once.
+#[tokio::test]
+async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    hourly.clock.send_replace(at(HOUR / 2));
+    let changed = Schedule::at(service.path("hourly"), "10 * * * *")?;
+    hourly.schedule = changed.on(&client).manual_clock(hourly.clock.subscribe());
+    hourly.add_runner(pending());
+    let status = wait_for_status(&hourly.schedule, |status| status.schedule == "10 * * * *").await?;
+    assert_eq!((status.started, status.missed, status.next), (0, 0, at(HOUR + 600)));
     Ok(())
 }
 
@@ -312,6 +363,8 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         if is_hanging(tick_of(day)) {
             let is_called = || ready(Ok(lock_ignoring_poison(&fleet.calls).iter().any(|call| call.0 == tick_of(day))));
             eventually("the handler is called", is_called, |is_called| *is_called).await?;
+            // The next leader's clock is before the tick, so only the stored status prevents a second run.
+            fleet.set_time(day * DAY);
             fleet.crash(status.history.last().ok_or("no record")?.runner.parse()?).await?;
         }
         let is_idle = |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != TickOutcome::Running);

@@ -9,7 +9,7 @@ use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, star
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Error, LossPolicy, LossReason, ParentPolicy, with_client};
+use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, ParentPolicy, with_client};
 
 #[tokio::test]
 async fn permits_are_granted_in_fifo_order() -> TestResult {
@@ -272,6 +272,23 @@ async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
     assert_eq!(pool.holders().await?.len(), 1);
     assert_eq!(soon("the first holder sees the loss", one.lost()).await?, LossReason::NodeDeleted);
     two.release().await?;
+    Ok(())
+}
+
+/// Regression test: a lock and a semaphore on one path were both granted.
+#[tokio::test]
+async fn lock_and_semaphore_on_one_path_refuse_each_other() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("pool");
+    let (pool, lock) = (Semaphore::at(&path, SemaphoreLimit::Fixed(1)).on(&client), Lock::at(&path).on(&client));
+    let guard = lock.acquire().await?;
+    assert!(matches!(pool.acquire().await, Err(Error::ForeignNames { .. })));
+    guard.release().await?;
+    let permit = pool.acquire().await?;
+    assert!(matches!(lock.acquire().await, Err(Error::ForeignNames { .. })));
+    permit.release().await?;
+    // The empty znodes of an unused semaphore are no obstacle.
+    lock.acquire().await?.release().await?;
     Ok(())
 }
 

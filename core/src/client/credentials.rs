@@ -83,7 +83,7 @@ impl SaslCredentials {
 }
 
 fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, CredentialsError> {
-    // The file is read again for the TLS settings. A pipe would then be empty, and the client would connect without TLS.
+    // The file is read again for the TLS settings. A pipe would then be empty, and TLS would be off.
     if file.exists() && !file.is_file() {
         return Err(file_error(file, "--client-configuration needs a regular file"));
     }

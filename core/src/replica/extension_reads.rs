@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::ConnId;
 use super::extension_state::ExtensionState;
+use super::session_identity::hidden_child;
 use crate::state::tree::{NodeKind, NodeRef};
 use crate::wire::jute::{Decode, Encode, JuteReader, JuteWrite};
 use crate::wire::proto::{ChildrenPageRequest, EXTENSIONS_PATH, KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiResponse};
@@ -65,13 +66,16 @@ impl<'a> KeeperRead<'a> {
     /// Appends the names of the children that pass the filter.
     pub(super) fn put_children(&self, node: &NodeRef<'_>, out: &mut BytesMut) {
         let is_ephemeral = |kind: NodeKind| matches!(kind, NodeKind::Ephemeral(_));
-        let is_listed = |kind: NodeKind| self.ephemeral.is_none_or(|wanted| wanted == is_ephemeral(kind));
-        out.put_int(node.child_kinds().filter(|kind| is_listed(*kind)).count() as i32);
+        let passes = |kind: NodeKind| self.ephemeral.is_none_or(|wanted| wanted == is_ephemeral(kind));
+        let (hidden, start, mut count) = (hidden_child(&self.path), out.len(), 0_i32);
+        out.put_int(0);
         for (name, kind) in node.children().zip(node.child_kinds()) {
-            if is_listed(kind) {
+            if passes(kind) && Some(name) != hidden {
                 out.put_str(name);
+                count += 1;
             }
         }
+        out[start..start + 4].copy_from_slice(&count.to_be_bytes());
     }
 }
 
@@ -148,8 +152,10 @@ pub(super) fn children_page(
     while left > 0 && names.len() < limit && bytes < MAX_PAGE_BYTES {
         left -= 1;
         let name = node.children_from(left).next().unwrap_or_default();
-        bytes += 4 + name.len();
-        names.push(name);
+        if Some(name) != hidden_child(&request.path) {
+            bytes += 4 + name.len();
+            names.push(name);
+        }
     }
     out.put_int(names.len() as i32);
     for name in names {

@@ -16,7 +16,7 @@ use crate::wire::txn::Txn;
 use crate::wire::{CreateMode, ErrorCode, OpCode, Perms, Zxid, path};
 
 /// Bytes that a delete adds to a multi transaction besides its path: its type and two length prefixes.
-const DELETE_OVERHEAD_BYTES: usize = 12;
+pub(super) const DELETE_OVERHEAD_BYTES: usize = 12;
 
 impl WriteValidator<'_> {
     pub(super) fn create_if_not_exists(&mut self, mode: CreateMode, request: CreateRequest) -> Result<Txn, ErrorCode> {
@@ -58,26 +58,55 @@ impl WriteValidator<'_> {
             Ok(_) | Err(ErrorCode::NoNode) => return Ok(no_change(root)),
             Err(code) => return Err(code),
         }
-        // Breadth-first order, so that the reverse order has children before their parents.
-        let (mut paths, mut next) = (vec![root.clone()], 0);
-        while let Some(parent) = paths.get(next) {
-            next += 1;
-            let count = self.pending.node(self.tree, parent).map_or(0, |node| node.children as usize);
-            if paths.len() + count > limit as u32 as usize {
-                return Err(ErrorCode::NotEmpty);
-            }
-            if count > 0 {
-                self.checked_node(parent, Perms::DELETE)?;
-                let children =
-                    self.pending.child_paths(self.tree, parent, DELETE_OVERHEAD_BYTES, &mut self.walk_budget);
-                paths.extend(children.ok_or(ErrorCode::NotEmpty)?);
-            }
-        }
-        for path in paths.into_iter().skip(1).rev() {
-            txns.push(self.delete(&PathVersionRequest { path, version: -1 })?);
+        // The walk has checked each parent's ACL once. Checking it for every child could take quadratic time.
+        for path in self.deletable_subtree(&root, limit as u32 as usize)?.into_iter().skip(1).rev() {
+            txns.push(self.stage(Txn::Delete { path }));
         }
         self.delete(&PathVersionRequest { path: root, version: -1 })
     }
+
+    /// Returns `root` and its descendants, parents first, and checks the permission to delete each descendant.
+    fn deletable_subtree(&mut self, root: &str, limit: usize) -> Result<Vec<String>, ErrorCode> {
+        let (tree, pending) = (self.tree, &*self.pending);
+        let (mut paths, mut next) = (vec![root.to_owned()], 0);
+        let mut created = None;
+        while let Some(parent) = paths.get(next).cloned() {
+            next += 1;
+            let count = pending.node(tree, &parent).map_or(0, |node| node.children as usize);
+            // The permission comes first, because `NOTEMPTY` reveals the number of children.
+            if count > 0 {
+                self.checked_node(&parent, Perms::DELETE)?;
+            }
+            let end = paths.len() + count;
+            if end > limit {
+                return Err(ErrorCode::NotEmpty);
+            }
+            for name in tree.node(&parent).filter(|_| count > 0).into_iter().flat_map(|node| node.children()) {
+                let child = path::join(&parent, name);
+                spend(&mut self.walk_budget, child.len() + DELETE_OVERHEAD_BYTES)?;
+                if pending.node(tree, &child).is_some() {
+                    paths.push(child);
+                }
+            }
+            if paths.len() < end {
+                if created.is_none() {
+                    spend(&mut self.walk_budget, pending.change_count())?;
+                }
+                let by_parent = created.get_or_insert_with(|| pending.created_below(tree, root));
+                for child in by_parent.remove(parent.as_str()).unwrap_or_default() {
+                    spend(&mut self.walk_budget, child.len() + DELETE_OVERHEAD_BYTES)?;
+                    paths.push(child.to_owned());
+                }
+            }
+        }
+        Ok(paths)
+    }
+}
+
+/// Subtracts `cost` from `budget`, or fails with `NOTEMPTY` if the budget is too small.
+fn spend(budget: &mut usize, cost: usize) -> Result<(), ErrorCode> {
+    *budget = budget.checked_sub(cost).ok_or(ErrorCode::NotEmpty)?;
+    Ok(())
 }
 
 /// Returns the transaction of an operation that succeeds without changing anything. Applying a check has no effect.

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::extension_writes::{ReplyStep, reply_steps};
+use super::extension_writes::{DELETE_OVERHEAD_BYTES, ReplyStep, reply_steps};
 use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
 use super::sessions::DeferredRequest;
@@ -244,7 +244,11 @@ impl Replica {
             WriteRequest::Reconfig(_) => validator.reconfig(&members),
             WriteRequest::Multi(multi) => {
                 *steps = reply_steps(&multi);
-                validator.multi(multi)
+                let budget = validator.walk_budget;
+                let prepared = validator.multi(multi);
+                // A failed `removeRecursive` leaves a tiny transaction, so its walk is counted separately.
+                self.work.add(((budget - validator.walk_budget) / DELETE_OVERHEAD_BYTES) as u64);
+                prepared
             }
         }
     }

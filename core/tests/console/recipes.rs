@@ -4,9 +4,9 @@ use menagerie_core::wire::CreateMode;
 
 use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents};
 
-const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2027-01-04T00:00:00Z","started":0,"missed":3,
-    "history":[{"scheduled":"2027-01-01T00:00:00Z","ticks":3,"outcome":"missed","runner":"host-7",
-    "recorded":"2027-01-03T12:00:00Z","ended":null,"message":"the starting deadline passed"}]}"#;
+const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2020-01-04T00:00:00Z","started":0,"missed":3,
+    "history":[{"scheduled":"2020-01-01T00:00:00Z","ticks":3,"outcome":"missed","runner":"host-7",
+    "recorded":"2020-01-03T12:00:00Z","ended":null,"message":"the starting deadline passed"}]}"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
@@ -19,7 +19,7 @@ async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
     }
     let get = |page: &str| console.send("GET", page, "Host: localhost\r\n", "");
     let list = get("recipes");
-    for text in ["schedule · 1", "semaphore · 1", "1 leading", "1 holding", "1 waiting"] {
+    for text in ["schedule · 1", "semaphore · 1", "1 leading", "1 overdue", "3 missed", "1 holding", "1 waiting"] {
         assert!(list.contains(text), "{text}: {list}");
     }
     for text in ["election · ", "group · ", "lock · "] {

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use futures_util::StreamExt;
 use futures_util::future::select_all;
 use menagerie_ecosystem::{Balancer, Instance, balance, call, call_with_retries, connect};
+use menagerie_recipes::client::Version;
 use menagerie_recipes::discovery::ServiceResolver;
 use menagerie_recipes::testing::{FaultProxy, Result, TestService, eventually, soon};
 use menagerie_recipes::{Client, SharedValue};
@@ -121,7 +122,7 @@ impl WebProcess {
     async fn start(hosts: &str) -> Result<Self> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_axum_service"));
         command.args(["127.0.0.1:0", "3600"]).env("MENAGERIE_CONNECT", hosts);
-        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
         let lines = BufReader::new(child.stdout.take().ok_or("no output")?).lines();
         let mut process = WebProcess { child, lines, address: String::new() };
         process.address = process.next_line("listening on ").await?;
@@ -195,6 +196,26 @@ async fn axum_example_hands_over_its_job_and_drains_before_it_exits() -> Result 
     first.terminate().await?;
     assert!(soon("the process exits", first.child.wait()).await??.success());
     second.wait_for_response("/ready", "200 OK").await
+}
+
+#[tokio::test]
+async fn axum_example_logs_an_invalid_configuration_value() -> Result {
+    let service = TestService::server().await?;
+    let mut web = WebProcess::start(service.hosts()).await?;
+    let mut log = BufReader::new(web.child.stderr.take().ok_or("no log")?).lines();
+    service.client().await?.set_data("/web/greeting", "not JSON", Version::Any).await?;
+    while !soon("a warning", log.next_line()).await??.ok_or("no warning")?.contains("cannot read shared value") {}
+    web.wait_for_response("/", "hello").await
+}
+
+#[tokio::test]
+async fn axum_example_explains_an_unreachable_server() -> Result {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_axum_service"));
+    let output = command.env("MENAGERIE_CONNECT", "127.0.0.1:1").output().await?;
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let last = printed.lines().last().unwrap_or_default();
+    assert!(!output.status.success() && last.starts_with("error: ") && last.contains("127.0.0.1:1"), "{printed}");
+    Ok(())
 }
 
 #[test]

@@ -1,23 +1,21 @@
 //! The subcommand `cron`, which runs a command for each tick of a schedule.
 
 use std::pin::pin;
-use std::process::{ExitStatus, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use menagerie_recipes::schedule::{Overlap, Schedule, Tick, TimeZone};
 use menagerie_recipes::{Error, HandlerError};
 use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunError, exit_code};
-use crate::job::{CommandLine, Job, PATH_VARIABLE, TOKEN_VARIABLE};
+use crate::job::{CommandLine, Job, PATH_VARIABLE, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
 
-/// The time between SIGTERM and SIGKILL for a run that the next tick replaces.
-const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of signals that can wait to be forwarded to a run.
 const MAX_PENDING_SIGNALS: usize = 16;
 
@@ -28,7 +26,7 @@ pub(crate) struct CronOptions {
     #[arg(value_parser = values::znode_path)]
     path: String,
 
-    /// The five fields of crontab, optionally with the second before them, or a name such as @daily
+    /// The five fields of crontab in quotes, optionally after a field for seconds, or a name such as @daily
     #[arg(value_name = "EXPR", value_parser = expression)]
     expression: String,
 
@@ -44,7 +42,7 @@ pub(crate) struct CronOptions {
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     starting_deadline: Option<Duration>,
 
-    /// Kill a run that takes longer than this
+    /// Stop a run that takes longer than this, with SIGTERM and after ten seconds SIGKILL
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     timeout: Option<Duration>,
 
@@ -79,12 +77,9 @@ impl CronOptions {
             .id(values::process_name())
             .time_zone(self.time_zone.clone().unwrap_or(TimeZone::UTC))
             .overlap(overlap)
-            .stop_grace(REPLACE_TIMEOUT);
+            .stop_grace(STOP_TIMEOUT);
         if let Some(deadline) = self.starting_deadline {
             schedule = schedule.starting_deadline(deadline);
-        }
-        if let Some(limit) = self.timeout {
-            schedule = schedule.timeout(limit);
         }
         Ok(if self.retry_interrupted { schedule.retry_interrupted() } else { schedule })
     }
@@ -128,31 +123,35 @@ async fn run_tick(
     let doubt = tokio::select! {
         biased;
         doubt = session.doubt_or(tick.lost()) => doubt,
-        status = wait_or_replace(&mut job, &tick, signals) => {
-            return match exit_code(status?) {
-                0 => Ok(()),
-                code => Err(format!("the command exited with {code}").into()),
-            };
-        }
+        result = wait_or_stop(&mut job, &tick, options.timeout, signals) => return result,
     };
     job.stop(doubt.kill_at).await;
     Err(format!("the command was stopped: {}", doubt.reason).into())
 }
 
-/// Forwards signals until the command exits. Stops the command if the next tick replaces it.
-async fn wait_or_replace(
+/// Forwards signals until the command exits. Stops the command if the next tick replaces it, or after `limit`.
+async fn wait_or_stop(
     job: &mut Job,
     tick: &Tick,
+    limit: Option<Duration>,
     mut signals: broadcast::Receiver<Signal>,
-) -> Result<ExitStatus, RunError> {
-    loop {
+) -> Result<(), HandlerError> {
+    let mut timed_out = pin!(sleep(limit.unwrap_or_default()));
+    let reason = loop {
         tokio::select! {
             biased;
-            () = tick.stop_requested() => break,
+            () = tick.stop_requested() => break "the command was stopped",
             Ok(signal) = signals.recv() => job.signal(signal),
-            status = job.wait() => return status,
+            status = job.wait() => {
+                return match exit_code(status?) {
+                    0 => Ok(()),
+                    code => Err(format!("the command exited with {code}").into()),
+                };
+            }
+            () = &mut timed_out, if limit.is_some() => break "the command timed out",
         }
-    }
-    job.stop(Instant::now() + REPLACE_TIMEOUT).await;
-    job.wait().await
+    };
+    job.stop(Instant::now() + STOP_TIMEOUT).await;
+    job.wait().await?;
+    Err(reason.into())
 }

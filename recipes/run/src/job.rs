@@ -2,22 +2,33 @@
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use menagerie_recipes::Bytes;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdout, Command};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::RunError;
+use crate::processes::Processes;
 use crate::session::Doubt;
 use crate::signals::{Signals, is_shutdown};
 use crate::watchdog::{Watchdog, pid_of};
 
-/// How long the command's children may outlive it after a shutdown signal.
+/// The time between SIGTERM and SIGKILL for a command that is replaced, is cancelled or has timed out.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the command's children may outlive it after a shutdown signal. A shell script exits at once on SIGTERM,
+/// while the programs that it started are still cleaning up.
 const CHILDREN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the command's children may outlive it otherwise. After `exec > >(tee log)`, they still hold its output.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A time in which the process ids cannot go through a whole cycle.
+const MAX_SHORT_RUN: Duration = Duration::from_millis(250);
 const CHILDREN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The environment variables for the fencing token, and for the path that was given on the command line.
@@ -42,6 +53,24 @@ impl CommandLine {
         }
         command
     }
+
+    /// Fails if the program is missing or not executable, without running it.
+    pub(crate) fn check_executable(&self) -> Result<(), RunError> {
+        let name = self.words.first().cloned().unwrap_or_default();
+        let program = name.to_string_lossy().into_owned();
+        let files: Vec<PathBuf> = if program.contains('/') {
+            vec![PathBuf::from(name)]
+        } else {
+            // Without the variable, the C library chooses the directories.
+            let Some(directories) = std::env::var_os("PATH") else { return Ok(()) };
+            std::env::split_paths(&directories).map(|directory| directory.join(&name)).collect()
+        };
+        if files.iter().any(|file| file.is_file() && access(file.as_path(), Access::EXEC_OK).is_ok()) {
+            return Ok(());
+        }
+        let errno = if files.iter().any(|file| file.exists()) { Errno::ACCESS } else { Errno::NOENT };
+        Err(RunError::Spawn { program, source: errno.into() })
+    }
 }
 
 /// A running command. Dropping it kills the command and its process group.
@@ -49,18 +78,33 @@ pub(crate) struct Job {
     child: Child,
     pid: Pid,
     watchdog: Watchdog,
+    started: Instant,
+    /// The process groups that the command's descendants have created. Updated only when the job is being stopped.
+    nested: Vec<Pid>,
+    /// The time at which the remaining processes are killed. Set when the command has exited.
+    children_deadline: Option<Instant>,
     is_shutting_down: bool,
     is_killed: bool,
 }
 
 impl Job {
     pub(crate) async fn start(mut command: Command) -> Result<Self, RunError> {
+        let started = Instant::now();
         let watchdog = Watchdog::start().await.map_err(RunError::io("start the watchdog process"))?;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
         let child = spawned.map_err(|source| RunError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(RunError::io("find the command's process"))?;
-        let mut job = Job { child, pid, watchdog, is_shutting_down: false, is_killed: false };
+        let mut job = Job {
+            child,
+            pid,
+            watchdog,
+            started,
+            nested: Vec::new(),
+            children_deadline: None,
+            is_shutting_down: false,
+            is_killed: false,
+        };
         job.watchdog.add(pid).await;
         Ok(job)
     }
@@ -91,35 +135,45 @@ impl Job {
         [self.watchdog.pid, self.pid]
     }
 
+    /// Returns a list that includes all processes of the job.
+    fn processes(&self) -> Processes {
+        if self.started.elapsed() < MAX_SHORT_RUN { Processes::since(self.watchdog.pid) } else { Processes::all() }
+    }
+
     /// Sends `signal` to the command and its children.
     pub(crate) fn signal(&mut self, signal: Signal) {
         // After the kill, the group ids may be reused.
         if self.is_killed {
             return;
         }
-        for group in self.groups() {
-            let _ = kill_process_group(group, signal);
-            if is_shutdown(signal) {
-                // A suspended process cannot handle the signal.
-                let _ = kill_process_group(group, Signal::CONT);
-            }
-        }
         self.is_shutting_down |= is_shutdown(signal);
         self.is_killed = signal == Signal::KILL;
+        if is_shutdown(signal) || self.is_killed {
+            // Look before the signal ends the parents through which the groups are found.
+            self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
+        }
+        if self.is_killed {
+            signal_groups(&self.nested, signal);
+        }
+        signal_groups(&self.groups(), signal);
     }
 
     /// Waits for the command to exit, and kills the processes that it leaves behind. Cancel safe.
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus, RunError> {
         let status = self.child.wait().await.map_err(RunError::io("wait for the command"))?;
-        if self.is_shutting_down {
-            // A shell script exits at once on SIGTERM, while the programs that it started are still cleaning up.
-            let (groups, watchdog) = (self.groups(), self.watchdog.pid);
-            let children = async move {
-                while has_processes(groups, watchdog) {
-                    sleep(CHILDREN_POLL_INTERVAL).await;
-                }
-            };
-            let _ = timeout(CHILDREN_TIMEOUT, children).await;
+        if self.is_killed {
+            return Ok(status);
+        }
+        if self.children_deadline.is_none() && !self.nested.is_empty() {
+            // Until now, the command could stop these groups in its own order.
+            self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
+            signal_groups(&self.nested, Signal::TERM);
+        }
+        let limit = if self.is_shutting_down { CHILDREN_TIMEOUT } else { OUTPUT_TIMEOUT };
+        let deadline = *self.children_deadline.get_or_insert(Instant::now() + limit);
+        let groups = [self.groups().as_slice(), self.nested.as_slice()].concat();
+        while Instant::now() < deadline && self.processes().has_members(&groups, self.watchdog.pid) {
+            sleep(CHILDREN_POLL_INTERVAL).await;
         }
         self.signal(Signal::KILL);
         Ok(status)
@@ -175,17 +229,12 @@ pub(crate) enum JobEnd {
     },
 }
 
-/// Returns `true` if `groups` contain a live process other than `watchdog`. Returns `false` without Linux's `/proc`.
-#[expect(clippy::disallowed_methods, reason = "reads from procfs")]
-fn has_processes(groups: [Pid; 2], watchdog: Pid) -> bool {
-    let is_member = |entry: std::fs::DirEntry| {
-        let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-        let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
-        // The state, the parent and the group follow the program's name, which may contain spaces and parentheses.
-        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-        let state = fields.next()?;
-        let group: i32 = fields.nth(1)?.parse().ok()?;
-        Some(state != "Z" && pid != watchdog.as_raw_pid() && groups.map(Pid::as_raw_pid).contains(&group))
-    };
-    std::fs::read_dir("/proc").is_ok_and(|entries| entries.flatten().any(|entry| is_member(entry) == Some(true)))
+fn signal_groups(groups: &[Pid], signal: Signal) {
+    for &group in groups {
+        let _ = kill_process_group(group, signal);
+        if is_shutdown(signal) {
+            // A suspended process cannot handle the signal.
+            let _ = kill_process_group(group, Signal::CONT);
+        }
+    }
 }

@@ -16,6 +16,7 @@ mod cron;
 mod error;
 mod job;
 mod lock;
+mod processes;
 mod program;
 mod register;
 mod session;

@@ -40,7 +40,7 @@ pub(crate) struct LockOptions {
     shared: bool,
 
     /// Allow up to N holders; all contenders must give the same N
-    #[arg(long, value_name = "N", conflicts_with = "shared")]
+    #[arg(long, value_name = "N", conflicts_with = "shared", value_parser = values::positive::<NonZeroU32>)]
     limit: Option<NonZeroU32>,
 
     /// Use the znodes of a plain lock, to share it with programs that use the Lock recipe or Curator's mutex

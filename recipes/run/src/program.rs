@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
@@ -21,12 +22,15 @@ Examples:
   menagerie-run lock /locks/backup --no-wait -- ./backup.sh
   menagerie-run leader /elections/mailer -- ./mailer
   menagerie-run cron /schedules/report '30 2 * * *' -- ./report.sh
-  menagerie-run worker resize -- convert - -resize 64x64 -
+  menagerie-run master --root /jobs
+  menagerie-run worker resize --root /jobs -- convert - -resize 64x64 -
+  menagerie-run submit resize --root /jobs --wait < large.png > small.png
 
+The command to run follows `--`, and is not passed to a shell.
 A DURATION is a number of seconds, or a number and ms, s, m, h or d. MENAGERIE_LOG sets the log filter.
 
 Exit codes: that of the command, or 128 plus the signal that ended it. Otherwise:
-  1    a task failed or was not found
+  1    a task failed, was cancelled or was not found
   122  no server is reachable
   123  the lock was lost
   124  the lock was not acquired
@@ -40,13 +44,23 @@ the session for half of its timeout, the group gets SIGTERM, and SIGKILL before 
 also killed when the command exits or menagerie-run dies. Signals are forwarded.";
 
 const CRON_HELP: &str = "\
+Keep this running on every host, with the same PATH and EXPR. A tick is one scheduled time. After an outage, the \
+latest missed tick runs at once, unless --starting-deadline has passed.
+
 The environment has the tick's time in MENAGERIE_TICK and the fencing token in MENAGERIE_TOKEN. The command is stopped \
 as under `lock` if the session is in doubt. `menagerie cli recipes PATH` shows the last runs.";
 
 const WORKER_HELP: &str = "\
 The command reads the task's input from standard input, and its standard output is the result. Exit code 65 fails the \
 task permanently, and any other nonzero code fails one attempt. The environment has MENAGERIE_TASK, MENAGERIE_ATTEMPT \
-and the fencing token MENAGERIE_TOKEN.";
+and the fencing token MENAGERIE_TOKEN. A worker gets tasks only while `menagerie-run master` runs with the same \
+--root.";
+
+const SUBMIT_HELP: &str = "\
+A task waits until `menagerie-run master` and a `menagerie-run worker` for its KIND run with the same --root.";
+
+const REQUEUE_HELP: &str = "\
+A dead letter is the saved input of a failed task; `menagerie-run tasks --dead` lists them. A cancelled task has none.";
 
 const WATCH_HELP: &str = "\
 The command reads the znode's data from standard input. MENAGERIE_VERSION is the znode's version, or empty if it does \
@@ -105,14 +119,16 @@ enum ServiceCommand {
 #[derive(Subcommand)]
 enum TaskCommand {
     /// Submit the standard input as a task, and print the task's name
+    #[command(after_help = SUBMIT_HELP)]
     Submit(tasks::SubmitOptions),
     /// Wait for tasks, print their outputs, and delete them
     Result(tasks::NamedTasks),
-    /// List the tasks and their states
+    /// List the tasks: name, kind and state
     Tasks(tasks::ListOptions),
-    /// Cancel tasks
+    /// Cancel tasks, and stop their running commands
     Cancel(tasks::NamedTasks),
-    /// Submit dead letters again, and print the names of the new tasks
+    /// Submit failed tasks again, and print the names of the new tasks
+    #[command(after_help = REQUEUE_HELP)]
     Requeue(tasks::NamedTasks),
 }
 
@@ -162,7 +178,13 @@ fn try_run() -> Outcome {
 }
 
 async fn run_service(command: &ServiceCommand, connect: &ConnectOptions) -> Outcome {
-    let signals = &mut Signals::install()?;
+    let mut signals = Signals::install()?;
+    let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
+    signals.reraise_sigint(outcome.as_ref().map_or_else(RunError::exit_code, |code| *code));
+    outcome
+}
+
+async fn connect_and_serve(command: &ServiceCommand, connect: &ConnectOptions, signals: &mut Signals) -> Outcome {
     let session: &Session = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` shares its standard error with a short job, and reports each failure itself.
     if !matches!(command, ServiceCommand::Lock(_)) {
@@ -203,11 +225,20 @@ fn start_logging(filter: EnvFilter) {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false).try_init();
 }
 
-/// Shortens clap's message to its first paragraph, on one line.
+/// Shortens clap's message to its first paragraph and one hint, on one line.
 fn usage_error(error: &clap::Error) -> RunError {
     let text = error.to_string();
     let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
-    RunError::Usage(format!("{}; see --help", lines.join(" ").trim_start_matches("error: ")))
+    let mut tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
+    let lacks_separator = error.kind() == ErrorKind::UnknownArgument
+        && text.contains("-- <COMMAND>")
+        && !std::env::args_os().any(|argument| argument == "--");
+    let hint = match tips.find(|tip| tip.contains("similar")) {
+        Some(tip) => tip,
+        None if lacks_separator => "put `--` before the command",
+        None => "see --help",
+    };
+    RunError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
 }
 
 #[cfg(test)]

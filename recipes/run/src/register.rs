@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use menagerie_recipes::Error;
+use menagerie_core::wire::path;
 use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
+use menagerie_recipes::{Error, OnConflict};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -33,7 +34,7 @@ pub(crate) struct RegisterOptions {
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
 
-    /// The instance id; the default is random
+    /// The instance id; the default is random. If it is in use, the registration waits until it is free
     #[arg(long)]
     id: Option<String>,
 
@@ -63,8 +64,12 @@ impl RegisterOptions {
         let mut instance = ServiceInstance::new(&self.service).address(address).port(self.port);
         if let Some(id) = &self.id {
             instance = instance.id(id);
+            let znode = path::join(&path::join(&self.base, &self.service), id);
+            if matches!(session.client.exists(&znode).await, Ok(Some(_))) {
+                note!("not registered yet: another instance has {znode}; waiting until it is gone; check --id");
+            }
         }
-        ServiceRegistry::<()>::at(&self.base).on(&session.client).register(instance).await
+        ServiceRegistry::<()>::at(&self.base).on(&session.client).on_conflict(OnConflict::Wait).register(instance).await
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, WeakClient};
 use menagerie_core::security::kerberos::KerberosEnvironment;
-use menagerie_recipes::LossSignal;
+use menagerie_recipes::{ErrorCode, LossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -81,6 +81,9 @@ impl ConnectOptions {
         let client = builder.connect().await.map_err(|error| {
             if error.is_refused() || error.is_timeout() {
                 RunError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
+            } else if error.code() == Some(ErrorCode::BadArguments) {
+                // The message already names the connect string, or the other invalid setting.
+                RunError::usage(error.reason())
             } else {
                 RunError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
             }

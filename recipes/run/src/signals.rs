@@ -1,6 +1,8 @@
 //! Receives the signals that are forwarded to the command.
 
 use std::future::poll_fn;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::task::Poll;
 
 use rustix::process::Signal;
@@ -9,15 +11,19 @@ use tokio::signal::unix::{self, SignalKind};
 use crate::error::RunError;
 
 const FORWARDED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
-/// Signals that are discarded, because a suspended runner could not stop its command.
-const SUSPENDING: [Signal; 1] = [Signal::TSTP];
+/// Signals that are discarded, because a suspended runner could not stop its command. The terminal sends TTIN and TTOU
+/// to a whole background pipeline if one of its programs uses the terminal.
+const SUSPENDING: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
 /// Returns `true` if `signal` asks a process to exit. Many daemons reload on SIGHUP, so it is not included.
 pub(crate) fn is_shutdown(signal: Signal) -> bool {
     [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal)
 }
 
-pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(crate) struct Signals {
+    receivers: Vec<(Signal, unix::Signal)>,
+    has_received_sigint: bool,
+}
 
 impl Signals {
     /// Installs the handlers, for the rest of the process's life.
@@ -30,14 +36,15 @@ impl Signals {
             drop(catch(signal)?);
         }
         let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
-        receivers.collect::<Result<_, RunError>>().map(Signals)
+        Ok(Signals { receivers: receivers.collect::<Result<_, RunError>>()?, has_received_sigint: false })
     }
 
     /// Waits for the next signal. Cancel safe.
     pub(crate) async fn recv(&mut self) -> Signal {
         poll_fn(|context| {
-            for (signal, receiver) in &mut self.0 {
+            for (signal, receiver) in &mut self.receivers {
                 if receiver.poll_recv(context).is_ready() {
+                    self.has_received_sigint |= *signal == Signal::INT;
                     return Poll::Ready(*signal);
                 }
             }
@@ -56,6 +63,15 @@ impl Signals {
         }
     }
 
+    /// Ends this process by SIGINT if it has received one and `code` reports it. A shell aborts its script after Ctrl-C
+    /// only if the current program dies of the signal.
+    pub(crate) fn reraise_sigint(&self, code: u8) {
+        if self.has_received_sigint && code == 130 {
+            // Safe code can restore a signal's default action only with `exec`. Without a shell, the caller continues.
+            let _ = Command::new("/bin/sh").args(["-c", "kill -INT $$; exit 130"]).exec();
+        }
+    }
+
     /// Runs `work`, and cancels it if an [interrupt](Signals::interrupt) arrives first.
     pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunError> {
         tokio::select! {
@@ -67,7 +83,7 @@ impl Signals {
 }
 
 /// Replaces the default action of `signal` permanently. The signal is discarded if the receiver is dropped.
-pub(crate) fn catch(signal: Signal) -> Result<unix::Signal, RunError> {
+fn catch(signal: Signal) -> Result<unix::Signal, RunError> {
     unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(RunError::io("install a signal handler"))
 }
 

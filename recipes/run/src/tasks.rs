@@ -1,5 +1,6 @@
 //! The subcommands that submit and manage master-worker tasks.
 
+use std::future::pending;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
@@ -10,10 +11,13 @@ use menagerie_recipes::{Bytes, Client};
 use crate::error::{EXIT_TASK_FAILED, Outcome, RunError};
 use crate::values;
 
+/// How long `submit --wait` waits before it checks that a master and a worker are running.
+const NOTICE_DELAY: Duration = Duration::from_secs(3);
+
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterOptions {
-    /// The root znode of the master-worker cluster
+    /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
@@ -46,7 +50,7 @@ pub(crate) struct SubmitOptions {
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     timeout: Option<Duration>,
 
-    /// The number of attempts that may fail
+    /// Fail the task after this many failed attempts
     #[arg(long, value_name = "N", default_value_t = 3)]
     max_attempts: u32,
 
@@ -65,7 +69,7 @@ pub(crate) struct SubmitOptions {
 /// The options of `tasks`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListOptions {
-    /// List the dead letters instead: name, kind and last error
+    /// List the dead letters (failed tasks that can be requeued) instead: name, kind and last error
     #[arg(long)]
     dead: bool,
 
@@ -76,7 +80,7 @@ pub(crate) struct ListOptions {
 /// The options of the subcommands that act on existing tasks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NamedTasks {
-    /// The names that `submit` printed
+    /// Task names, as printed by `submit` or `tasks`
     #[arg(required = true, value_name = "TASK")]
     names: Vec<String>,
 
@@ -109,7 +113,7 @@ pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome 
         }
         let task = builder.await?;
         if options.wait {
-            return print_outputs(tasks.attach_all_raw([task.name().to_owned()]).await?).await;
+            return wait_for_outputs(options, &tasks, tasks.attach_all_raw([task.name().to_owned()]).await?).await;
         }
         return print_line(task.name()).map(|()| 0);
     }
@@ -117,7 +121,7 @@ pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome 
     let count = lines.len();
     let mut results = with_options!(tasks.submit_all_raw(&options.kind, lines)).await?;
     if options.wait {
-        return print_outputs(results).await;
+        return wait_for_outputs(options, &tasks, results).await;
     }
     let mut rejected = 0;
     for index in 0..count {
@@ -135,13 +139,34 @@ pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome 
     Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
 }
 
+async fn wait_for_outputs(options: &SubmitOptions, tasks: &TaskClient, results: TaskResults<Bytes>) -> Outcome {
+    tokio::select! {
+        biased;
+        outcome = Box::pin(print_outputs(results)) => outcome,
+        outcome = Box::pin(explain_wait(options, tasks)) => outcome,
+    }
+}
+
+/// Prints one line if the tasks cannot run for lack of a master or a worker. Never returns.
+async fn explain_wait(options: &SubmitOptions, tasks: &TaskClient) -> Outcome {
+    tokio::time::sleep(NOTICE_DELAY).await;
+    let (kind, root) = (&options.kind, &options.cluster.root);
+    if matches!(tasks.has_master().await, Ok(false)) {
+        note!("still waiting: no master is running; start `menagerie-run master --root {root}`");
+    } else if matches!(tasks.has_worker(kind).await, Ok(false)) {
+        note!("still waiting: no worker handles {kind}; start `menagerie-run worker {kind} --root {root} -- COMMAND`");
+    }
+    pending().await
+}
+
 pub(crate) async fn result(options: &NamedTasks, client: &Client) -> Outcome {
     print_outputs(options.cluster.tasks(client).attach_all_raw(options.names.clone()).await?).await
 }
 
 /// Prints the outputs in the order in which the tasks finish, and a message for each task that has none.
-async fn print_outputs(mut results: TaskResults<Bytes>) -> Outcome {
-    let mut code = 0;
+async fn print_outputs(results: TaskResults<Bytes>) -> Outcome {
+    // A task whose output cannot be written must stay on the server.
+    let (mut results, mut code) = (results.delete_on_next_poll(), 0);
     while let Some((_, outcome)) = results.next().await {
         match outcome {
             Ok(output) => print(&output)?,
@@ -161,8 +186,8 @@ pub(crate) async fn list(options: &ListOptions, client: &Client) -> Outcome {
             print_line(&format!("{}\t{}\t{}", letter.task, letter.kind, letter.error))?;
         }
     } else {
-        for (name, status) in tasks.list().await? {
-            print_line(&format!("{name}\t{status}"))?;
+        for (name, kind, status) in tasks.list_with_kinds().await? {
+            print_line(&format!("{name}\t{kind}\t{status}"))?;
         }
     }
     Ok(0)
@@ -172,7 +197,7 @@ pub(crate) async fn cancel(options: &NamedTasks, client: &Client) -> Outcome {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         if !tasks.attach_raw(name).await?.cancel().await? {
-            note!("{name} was not cancelled: it has finished or does not exist");
+            note!("{name} was not cancelled: it has finished or does not exist under this --root");
             code = EXIT_TASK_FAILED;
         }
     }

@@ -1,5 +1,6 @@
 //! Parsers and defaults for command-line values.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use menagerie_core::wire::path::{self, PathError};
@@ -16,6 +17,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     parsed
         .map(|parsed| parsed.min(MAX_DURATION))
         .ok_or("expected a number of seconds, or a number and ms, s, m, h or d")
+}
+
+/// Parses one of the `NonZero` types, whose own error message is obscure.
+pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
+    text.parse().map_err(|_| "expected a whole number of at least 1")
 }
 
 pub(crate) fn znode_path(text: &str) -> Result<String, PathError> {

@@ -13,7 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use crate::error::{Outcome, RunError};
-use crate::signals::{self, Signals};
+use crate::processes::Processes;
+use crate::signals::Signals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
@@ -31,7 +32,8 @@ impl Watchdog {
         // Unlike the program's path, this link stays valid after an upgrade has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let mut command = Command::new(if link.exists() { link } else { std::env::current_exe()? });
-        command.arg0("menagerie-run").arg(ARGUMENT).process_group(0);
+        // With the runner's name, `pkill -9 -f menagerie-run` would kill both and leave the command running.
+        command.arg0("run-watchdog").arg(ARGUMENT).process_group(0);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let pid = pid_of(&process)?;
         process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.read_u8().await?;
@@ -57,13 +59,13 @@ pub(crate) fn run() -> Outcome {
         return Err(RunError::usage(format_args!("{ARGUMENT} is for internal use")));
     }
     let _forwarded = Signals::install()?;
-    // The terminal sends these to the whole group if the command uses the terminal.
-    let _terminal = (signals::catch(Signal::TTIN)?, signals::catch(Signal::TTOU)?);
     io::stdout().write_all(b"\n").map_err(RunError::io("notify the runner"))?;
     let mut command = String::new();
     // An error also means that the runner is gone.
     let _ = io::stdin().read_to_string(&mut command);
-    if let Some(group) = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw) {
+    let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
+    let groups: Vec<Pid> = command.into_iter().chain([process::getpid()]).collect();
+    for group in Processes::all().nested_groups(&groups, &[]).into_iter().chain(command) {
         let _ = process::kill_process_group(group, Signal::KILL);
     }
     process::kill_current_process_group(Signal::KILL)

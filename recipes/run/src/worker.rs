@@ -1,7 +1,9 @@
 //! The subcommands `master` and `worker`.
 
+use std::future::pending;
 use std::num::NonZeroUsize;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -10,10 +12,11 @@ use menagerie_recipes::master_worker::{Master, TaskContext, Worker};
 use menagerie_recipes::{Bytes, Error, HandlerError};
 use tokio::io::AsyncReadExt;
 use tokio::process::ChildStdout;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep};
 
-use crate::error::{Outcome, exit_code};
-use crate::job::{CommandLine, Job, TOKEN_VARIABLE};
+use crate::error::{Outcome, RunError, exit_code};
+use crate::job::{CommandLine, Job, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::tasks::ClusterOptions;
@@ -31,7 +34,7 @@ pub(crate) struct WorkerOptions {
     kind: String,
 
     /// The number of commands to run at a time
-    #[arg(short = 'j', long, value_name = "N", default_value = "1")]
+    #[arg(short = 'j', long, value_name = "N", default_value = "1", value_parser = values::positive::<NonZeroUsize>)]
     concurrency: NonZeroUsize,
 
     /// The worker's name; the default consists of the host name, the process id and a random suffix
@@ -56,17 +59,33 @@ pub(crate) async fn master(cluster: &ClusterOptions, session: &Session, signals:
 }
 
 pub(crate) async fn worker(options: &WorkerOptions, session: &Session, signals: &mut Signals) -> Outcome {
+    options.command.check_executable()?;
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
     if let Some(name) = &options.name {
         worker = worker.name(name);
     }
-    let (command, session) = (options.command.clone(), session.clone());
+    let (failures, mut failed) = mpsc::channel(1);
+    let stop = Arc::new(Notify::new());
+    let executor =
+        Executor { command: options.command.clone(), session: session.clone(), failures, stop: Arc::clone(&stop) };
     let worker = worker
         .concurrency(options.concurrency.get())
         .grace_period(options.grace_period)
-        .handle_raw(&options.kind, move |input, context| execute(command, session, input, context));
+        .handle_raw(&options.kind, move |input, context| executor.execute(input, context));
     let (shutdown, requested) = oneshot::channel();
-    run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await
+    let requested = async move {
+        tokio::select! {
+            _ = requested => {}
+            () = stop.notified() => {}
+        }
+    };
+    run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await?;
+    let mut outcome = Ok(0);
+    // The channel closes when the last command has ended.
+    while let Some(error) = signals.unless_interrupted(failed.recv()).await? {
+        outcome = Err(error);
+    }
+    outcome
 }
 
 /// Runs `service`. The first signal requests a graceful `shutdown`, and the second cancels the service.
@@ -84,24 +103,83 @@ async fn run_until_signal(
     Ok(0)
 }
 
-/// Runs one attempt. The worker drops this future to cancel the attempt, which kills the command.
-async fn execute(
+/// The state that the attempts of a worker share.
+#[derive(Clone)]
+struct Executor {
     command: CommandLine,
     session: Session,
+    /// Reports that the command cannot be started. A clone exists for as long as a command runs.
+    failures: mpsc::Sender<RunError>,
+    /// Requests the shutdown of the worker.
+    stop: Arc<Notify>,
+}
+
+impl Executor {
+    /// Runs one attempt. The worker drops this future to cancel the attempt, so the command has a task of its own,
+    /// which can still stop it gracefully.
+    #[expect(clippy::disallowed_methods, reason = "`worker` waits until the task has dropped `failures`")]
+    async fn execute(self, input: Bytes, context: TaskContext) -> Result<Bytes, HandlerError> {
+        self.session.confirm().await;
+        let mut command = self.command.build();
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
+        command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
+        let job = match Job::start(command).await {
+            Err(error @ RunError::Spawn { .. }) => {
+                // The task is not at fault. The shutdown hands it back, which uses no attempt.
+                let _ = self.failures.try_send(error);
+                self.stop.notify_one();
+                return pending().await;
+            }
+            started => started?,
+        };
+        // Dropping the sender signals the cancellation.
+        let (_attempt, cancelled) = watch::channel(());
+        tokio::spawn(self.supervise(job, input, cancelled)).await?
+    }
+
+    async fn supervise(
+        self,
+        job: Job,
+        input: Bytes,
+        mut cancelled: watch::Receiver<()>,
+    ) -> Result<Bytes, HandlerError> {
+        let finished = Box::pin(run_job(job, input, &self.session, cancelled.clone()));
+        // A daemon that the command has started can keep the pipes open indefinitely.
+        let abandoned = async {
+            let _ = cancelled.changed().await;
+            sleep(STOP_TIMEOUT).await;
+        };
+        tokio::select! {
+            result = finished => result,
+            () = abandoned => Err("the attempt was cancelled".into()),
+        }
+    }
+}
+
+/// Waits for the command to exit. Stops it once the sender of `cancelled` is dropped.
+async fn wait_or_stop(job: &mut Job, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunError> {
+    tokio::select! {
+        biased;
+        _ = cancelled.changed() => {}
+        status = job.wait() => return status,
+    }
+    job.stop(Instant::now() + STOP_TIMEOUT).await;
+    job.wait().await
+}
+
+/// Passes `input` to the command, and returns its output.
+async fn run_job(
+    mut job: Job,
     input: Bytes,
-    context: TaskContext,
+    session: &Session,
+    cancelled: watch::Receiver<()>,
 ) -> Result<Bytes, HandlerError> {
-    session.confirm().await;
-    let mut command = command.build();
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
-    command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
-    let mut job = Job::start(command).await?;
     let (input, output) = (job.feed(input), read_output(job.take_stdout()));
     let exited = async {
         let doubt = tokio::select! {
             biased;
             doubt = session.doubt() => doubt,
-            status = job.wait() => return status.map_err(HandlerError::from),
+            status = wait_or_stop(&mut job, cancelled) => return status.map_err(HandlerError::from),
         };
         job.stop(doubt.kill_at).await;
         Err(HandlerError::from(format!("the command was stopped: {}", doubt.reason)))

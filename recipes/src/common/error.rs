@@ -198,7 +198,7 @@ pub enum Error {
         task: String,
     },
     /// A task does not exist. It was collected through another handle, its outcome has expired, or the name is wrong.
-    #[error("{task} does not exist; it was collected through another handle, or its result_ttl has elapsed")]
+    #[error("{task} does not exist; its result was already collected or has expired, or the name or root is wrong")]
     TaskNotFound {
         /// The name of the task.
         task: String,

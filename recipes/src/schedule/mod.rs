@@ -25,7 +25,8 @@
 //! # Clocks and daylight saving
 //!
 //! Ticks follow the server's clock, so the wall clocks of the runners do not matter. If that clock goes back, no tick
-//! repeats. If it jumps forward, the ticks in between are treated as after an outage.
+//! repeats, and the leader logs a warning while it waits. If it jumps forward, the ticks in between are treated as
+//! after an outage.
 //!
 //! | Second, minute and hour | Local time is skipped | Local time repeats |
 //! | --- | --- | --- |
@@ -53,7 +54,7 @@
 //!
 //! # Test coverage
 //!
-//! Tested with a year of ticks in virtual time, crashes, skewed clocks, lost replies and session expiry.
+//! Tested with a year of ticks in virtual time, crashes, clocks that go back, lost replies and session expiry.
 
 mod clock;
 mod config;

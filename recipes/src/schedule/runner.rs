@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -37,6 +38,9 @@ const MAX_ATTEMPTS: u32 = 3;
 
 /// The maximum number of missed ticks that are counted between two writes, so that the task yields after a long outage.
 const MAX_MISSED_PER_STEP: usize = 10_000;
+
+/// How far the clock may be behind the last handled tick before the leader logs a warning.
+const MAX_CLOCK_SETBACK: Duration = Duration::from_mins(1);
 
 impl Schedule {
     /// Joins the runners, and calls `handler` for each tick while this process is the leader.
@@ -146,11 +150,35 @@ impl Schedule {
         Ok(None)
     }
 
+    /// Replaces the stored expression and time zone with this runner's, and computes the next tick from them.
+    fn apply_settings(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<(), Error> {
+        let time_zone = self.time_zone.iana_name().map(str::to_owned);
+        if !status.schedule.is_empty() && (status.schedule != self.expression || status.time_zone != time_zone) {
+            warn!(
+                path = self.path,
+                old = status.schedule,
+                old_zone = status.time_zone.as_deref(),
+                new = self.expression,
+                new_zone = time_zone.as_deref(),
+                "the schedule's expression or time zone changed"
+            );
+            // A tick that was due under the old settings must not disappear without a record.
+            if status.next <= now {
+                warn!(path = self.path, first = %status.next, count = 1_u64, "scheduled ticks were missed");
+                status.miss_next(now, &self.id, now, "the expression or the time zone changed");
+            }
+            // The new settings do not apply to the past.
+            status.handled_until = status.handled_until.max(now);
+        }
+        let next = self.next_after(status.handled_until)?;
+        status.schedule.clone_from(&self.expression);
+        (status.time_zone, status.next) = (time_zone, next);
+        Ok(())
+    }
+
     /// Adopts the status that the previous leader left. Returns the ticks to start again.
     fn take_over(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Vec<Timestamp>, Error> {
-        status.schedule.clone_from(&self.expression);
-        status.time_zone = self.time_zone.iana_name().map(str::to_owned);
-        status.next = self.next_after(status.handled_until)?;
+        self.apply_settings(status, now)?;
         let mut restarts = Vec::new();
         for record in status.history.iter_mut().filter(|record| record.outcome == TickOutcome::Running) {
             warn!(path = self.path, tick = %record.scheduled, runner = record.runner, "scheduled run was interrupted");
@@ -228,12 +256,18 @@ impl LeaderTerm<'_> {
                 }
                 if starting.is_some() {
                     self.start(runs, handler, status.handled_until, token)?;
+                } else if is_draining && active == 0 {
+                    // After a long outage, the next leader counts the remaining missed ticks.
+                    return Ok(());
                 }
             } else if is_draining && active == 0 {
                 return Ok(());
             } else if following.is_some() && schedule.overlap == Overlap::Replace && !is_draining {
                 runs.stop_all().await;
             } else {
+                if elapsed(now, status.handled_until) > MAX_CLOCK_SETBACK {
+                    warn!(path = schedule.path, %now, next = %status.next, "the clock went back; ticks are suspended");
+                }
                 runs.wait_for_end_or(self.sleep(now, following.unwrap_or(status.next), is_draining)).await;
             }
         }

@@ -8,14 +8,14 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::grant::{LEASES, LOCKS, PermitGrantAttempt, PermitRequest};
+use super::grant::{LOCKS, PermitGrantAttempt, PermitRequest};
 use super::{SemaphoreLimit, SemaphorePermit, permits};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
-use crate::wait_queue::queue::QueueEntry;
+use crate::wait_queue::queue::{LEASES, QueueEntry};
 use crate::wait_queue::ticket::Ticket;
 
 /// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
@@ -171,6 +171,7 @@ impl IntoFuture for PermitBuilder {
     /// # Errors
     /// - [`Error::Invalid`] if the limit is fixed and the request exceeds it, or if other clients use a different fixed
     ///   limit.
+    /// - [`Error::ForeignNames`] if a lock or an election has contenders at the same path.
     /// - `Error::Client` if the znode of a shared limit does not exist when this contender reaches the head of the
     ///   queue.
     ///

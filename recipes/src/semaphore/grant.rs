@@ -18,8 +18,8 @@ use crate::guard::held::HoldOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of, sequence};
-use crate::wait_queue::queue::{QueueEntry, contenders};
+use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of};
+use crate::wait_queue::queue::{QueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
 pub(super) struct PermitRequest {
@@ -125,6 +125,9 @@ impl PermitGrantAttempt {
         let PermitGrantAttempt { client, entry, request, leases } = self;
         entry.forget();
         let mut cleanups: Vec<_> = leases.into_iter().map(|(_, cleanup)| cleanup).collect();
+        // A lock or an election on the semaphore's own path would not exclude the holders of permits.
+        let directory = path::parent(&request.leases);
+        contenders(&LeaseNaming, directory, children_or_empty(&client, directory).await?)?;
         let mut nodes = Vec::with_capacity(paths.len());
         let mut node_losses = Vec::with_capacity(paths.len());
         for (path, cleanup) in paths.into_iter().zip(&mut cleanups) {
@@ -192,9 +195,6 @@ fn created(outcome: MultiOutcome) -> Option<String> {
 /// The name of the child znode that contains the wait queue.
 pub(super) const LOCKS: &str = "locks";
 
-/// The name of the child znode that contains one lease znode per held permit.
-pub(super) const LEASES: &str = "leases";
-
 /// The `NamingScheme` of lease znodes. Leases do not form a queue, so `waits_for` is always `false`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LeaseNaming;
@@ -205,7 +205,7 @@ impl NamingScheme for LeaseNaming {
     }
 
     fn classify(&self, name: &str) -> ChildNameKind {
-        kind_of(name, sequence(name, "_c_", "-lease-"))
+        kind_of(name, lease_number(name))
     }
 
     fn waits_for(&self, _ahead: &str) -> bool {

@@ -3,7 +3,7 @@
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
-use super::grant::{LEASES, LOCKS, LeaseNaming};
+use super::grant::{LOCKS, LeaseNaming};
 use super::permits::{self, SemaphoreLimit};
 use super::{PermitBuilder, SemaphorePermit};
 use crate::common::error::Error;
@@ -12,6 +12,7 @@ use crate::guard::revocation_request::RevocationFormat;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
+use crate::wait_queue::queue::LEASES;
 use crate::wait_queue::revocation;
 
 /// A fair, distributed counting semaphore. See [the module](crate::semaphore) for its guarantees.

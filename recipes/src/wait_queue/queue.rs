@@ -17,8 +17,11 @@ use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{ChildNameKind, LockNaming, NamingScheme, find, is_owner};
+use crate::reliable_write::protected::{self, ChildNameKind, LockNaming, NamingScheme, find, is_owner};
 use crate::session::timeout::wait_label;
+
+/// The name of the child of a semaphore that contains one lease znode per held permit.
+pub(crate) const LEASES: &str = "leases";
 
 /// The location and settings of a wait queue that a contender can join.
 #[derive(Debug, Clone)]
@@ -260,6 +263,9 @@ impl QueueEntry {
             Err(error) if error.is_no_node() => return Err(deleted_error()),
             Err(error) => return Err(error.into()),
         };
+        if names.iter().any(|name| name == LEASES) {
+            Box::pin(reject_semaphore(&self.client, &self.directory)).await?;
+        }
         let queue = sorted_contenders(&self.client, self.naming.as_ref(), &self.directory, names).await?;
         metrics::queue_length(self.recipe, queue.len());
         let own = path::name(&self.node.path);
@@ -271,6 +277,20 @@ impl QueueEntry {
             None => Predecessors { count: 0, nearest: None },
         })
     }
+}
+
+/// Returns the sequence number in the name of a semaphore's lease znode.
+pub(crate) fn lease_number(name: &str) -> Option<SequenceNumber> {
+    protected::sequence(name, "_c_", "-lease-")
+}
+
+/// Fails with [`Error::ForeignNames`] if `directory` is also a semaphore that has holders.
+///
+/// A semaphore makes the opposite check. Both sides check after creating their znode, so at least one sees the other.
+async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error> {
+    let names = children_or_empty(client, &path::join(directory, LEASES)).await?;
+    let leases = names.iter().filter(|name| lease_number(name).is_some());
+    reject_foreign_names(directory, leases.map(|name| format!("{LEASES}/{name}")).collect())
 }
 
 /// Arms the cleanup for a durable znode, once it is held or is leaving the queue.

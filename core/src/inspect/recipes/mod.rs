@@ -190,6 +190,8 @@ pub enum RecipeRole {
     DeadLetter,
     /// The next tick of a schedule.
     Next,
+    /// The next tick of a schedule, if it should have started more than a minute ago.
+    Overdue,
     Running,
     /// A scheduled run whose runner died or lost the leadership.
     Interrupted,
@@ -213,6 +215,7 @@ impl RecipeRole {
             Self::Cancelled => "cancelled",
             Self::DeadLetter => "dead",
             Self::Next => "next",
+            Self::Overdue => "overdue",
             Self::Running => "running",
             Self::Interrupted => "interrupted",
             Self::Missed => "missed",

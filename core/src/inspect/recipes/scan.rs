@@ -35,6 +35,8 @@ pub struct RecipeEntry {
     pub stat: Stat,
     /// A task's progress, priority, attempts and last error, or the state of a tick, as text. Empty for other entries.
     pub details: String,
+    /// The entry's share of the total for its role: the number of ticks in a record of missed ticks, and otherwise 1.
+    pub count: usize,
 }
 
 /// A recipe that was detected at a path, with its entries.
@@ -165,6 +167,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             data: tick.scheduled,
             stat: Stat { ctime: tick.recorded_ms.unwrap_or(stat.mtime), ..*stat },
             details: tick.details,
+            count: tick.count,
         }));
         Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::Schedule, entries, more })
     }
@@ -275,7 +278,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         let all = roles.into_iter().zip(paths).zip(read);
         Ok(all
             .filter_map(|((role, path), read)| {
-                read.map(|(data, stat)| RecipeEntry { role, path, data, stat, details: String::new() })
+                read.map(|(data, stat)| RecipeEntry { role, path, data, stat, details: String::new(), count: 1 })
             })
             .collect())
     }

@@ -7,6 +7,9 @@ use serde::Deserialize;
 use super::RecipeRole;
 use crate::inspect::text::duration;
 
+/// How late the next tick may be before it is marked as overdue. This allows for the replacement of a crashed leader.
+const MAX_DELAY_MS: i64 = 60_000;
+
 #[derive(Deserialize)]
 pub(super) struct StoredSchedule {
     schedule: String,
@@ -20,7 +23,7 @@ pub(super) struct StoredSchedule {
 #[derive(Deserialize)]
 struct StoredTick {
     scheduled: String,
-    ticks: u64,
+    ticks: usize,
     outcome: String,
     runner: String,
     recorded: String,
@@ -36,6 +39,8 @@ pub(super) struct TickSummary {
     /// When the record was made, in milliseconds since the Unix epoch.
     pub(super) recorded_ms: Option<i64>,
     pub(super) details: String,
+    /// The number of ticks that the record covers.
+    pub(super) count: usize,
 }
 
 /// Returns whether `data` starts like the status of a schedule.
@@ -51,13 +56,15 @@ impl StoredSchedule {
     /// Returns the next tick, followed by the history from newest to oldest.
     pub(super) fn into_ticks(self, now_ms: i64) -> Vec<TickSummary> {
         let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
-        let due = match unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms)) {
+        let ahead_ms = unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms));
+        let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) { RecipeRole::Overdue } else { RecipeRole::Next };
+        let due = match ahead_ms {
             Some(ahead_ms) if ahead_ms < 0 => format!(", overdue by {}", duration(ahead_ms.saturating_neg())),
             Some(ahead_ms) => format!(", due in {}", duration(ahead_ms)),
             None => String::new(),
         };
         let details = format!("{}{zone}{due}; {} started, {} missed", self.schedule, self.started, self.missed);
-        let next = TickSummary { role: RecipeRole::Next, scheduled: self.next.into(), recorded_ms: None, details };
+        let next = TickSummary { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
         std::iter::once(next).chain(self.history.into_iter().rev().map(StoredTick::into_summary)).collect()
     }
 }
@@ -81,7 +88,7 @@ impl StoredTick {
             _ => format!("on {}{took}", self.runner),
         };
         let details = if self.message.is_empty() { subject } else { format!("{subject}: {}", self.message) };
-        TickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details }
+        TickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details, count: self.ticks }
     }
 }
 

@@ -225,3 +225,21 @@ fn stall_does_not_expire_active_sessions() {
         "the session should expire once pings stop"
     );
 }
+
+/// Regression test: a `removeRecursive` that failed after its walk counted as almost no work. A client that pipelined
+/// such requests delayed all others.
+#[test]
+fn failed_recursive_delete_counts_its_walk() {
+    let (mut member, session) = TestReplica::connected();
+    member.call(session, OpCode::Create, &create("/d", 0));
+    for number in 0..100 {
+        member.call(session, OpCode::Create, &create(&format!("/d/{number}"), 0));
+    }
+    let remove = crate::wire::proto::RemoveRecursiveRequest { path: "/d".into(), limit: i32::MAX };
+    let check = PathVersionRequest { path: "/missing".into(), version: -1 };
+    let ops = vec![MultiOp::RemoveRecursive(remove), MultiOp::Check(check)];
+    let before = member.replica.work_done();
+    member.call(session, OpCode::Multi, &MultiRequest { ops });
+    assert!(member.replica.work_done() - before >= 100);
+    assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 100);
+}

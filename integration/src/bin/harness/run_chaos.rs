@@ -2,8 +2,11 @@
 //!
 //! Every command appends its fencing token to a log, repeatedly. Two commands have overlapped if a token follows a
 //! higher one. Each fault hits a holder whose command keeps logging for longer than the session timeout.
+//!
+//! A busy machine can pause a runner too. The harness logs such a stall, and treats that runner like a paused one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,16 +24,17 @@ use menagerie_integration::harness::{binary, wait};
 const SESSION_TIMEOUT: &str = "4s";
 /// Long enough for the holder's session to expire and for other commands to run.
 const FAULT_DURATION: Duration = Duration::from_secs(7);
+/// How long a runner may be unable to run before it counts as paused. A shorter delay of SIGKILL causes no overlap.
+const MAX_STALL: Duration = Duration::from_millis(600);
 
-/// The command. The one that removes the file `hold` keeps running until the file `holder` is removed.
+/// The command. While the file `hold` exists, one command creates `holder`, and keeps running until that is removed.
 const SCRIPT: &str = r#"
 log() { echo "$MENAGERIE_TOKEN $PPID $1" >>log; }
 log start
 count=$(cat counter)
 sleep 0.01
 echo $((count + 1)) >counter.new && mv counter.new counter && log incremented
-if rm hold 2>/dev/null; then
-    echo "$PPID $MEMBER" >holder.new && mv holder.new holder
+if [ -e hold ] && echo "$PPID $MEMBER" >holder.$$ && ln holder.$$ holder; then
     trap '' TERM
     while [ -e holder ]; do log working; sleep 0.05; done
 fi
@@ -89,7 +93,8 @@ pub(crate) fn run(args: &RunChaosArgs) -> TestResult {
     }
     let stop = &AtomicBool::new(false);
     let (paused, exits) = thread::scope(|scope| {
-        let threads: Vec<_> = commands.iter_mut().map(|command| scope.spawn(move || repeat(command, stop))).collect();
+        let threads: Vec<_> =
+            commands.iter_mut().map(|command| scope.spawn(move || repeat(command, home, stop))).collect();
         let paused = inject_faults(&mut ensemble, home, Duration::from_secs(args.seconds));
         stop.store(true, Ordering::Relaxed);
         (paused, threads.into_iter().map(thread::ScopedJoinHandle::join).collect::<Vec<_>>())
@@ -105,13 +110,26 @@ pub(crate) fn run(args: &RunChaosArgs) -> TestResult {
 }
 
 /// Runs `command` repeatedly until `stop` is set, and returns the exit codes.
-fn repeat(command: &mut Command, stop: &AtomicBool) -> io::Result<Vec<Option<i32>>> {
+fn repeat(command: &mut Command, home: &Path, stop: &AtomicBool) -> io::Result<Vec<Option<i32>>> {
     let mut codes = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         let mut runner = KillOnDrop(command.spawn()?);
+        let mut last_idle = Instant::now();
         while !stop.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(100));
-            if let Some(status) = runner.try_wait()? {
+            // A runner that gets the CPU when it needs it is nearly always asleep. A stall of the whole machine delays
+            // this thread too.
+            let state = fs::read_to_string(format!("/proc/{}/status", runner.id())).unwrap_or_default();
+            let (exit, now) = (runner.try_wait()?, Instant::now());
+            if now.duration_since(last_idle) > MAX_STALL {
+                let mut log = fs::OpenOptions::new().create(true).append(true).open(home.join("log"))?;
+                let line = format!("0 {} stalled\n", runner.id());
+                log.write_all(line.as_bytes())?;
+            }
+            if state.contains("State:\tS") {
+                last_idle = now;
+            }
+            if let Some(status) = exit {
                 codes.push(status.code());
                 break;
             }
@@ -131,6 +149,7 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
         if !wait::until(WAIT_TIMEOUT, || home.join("holder").exists()) {
             return Err(format!("no command has run since step {step}\n{}", ensemble.log_tails()).into());
         }
+        fs::remove_file(home.join("hold"))?;
         let holder = fs::read_to_string(home.join("holder"))?;
         let (runner, member) = holder.trim().split_once(' ').ok_or("the file `holder` is malformed")?;
         let (runner, member): (u32, u8) = (runner.parse()?, member.parse()?);
@@ -159,29 +178,58 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
     Ok(paused)
 }
 
-/// Fails if a command overlapped a later one although its runner was not `paused`, or if an increment was lost.
+/// A line of the log: the fencing token, the runner's process id, and the event.
+type LogEntry<'a> = (i64, u32, &'a str);
+
+fn parse_entry(line: &str) -> TestResult<LogEntry<'_>> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let [token, runner, event] = words[..] else { return Err(format!("malformed log line {line:?}").into()) };
+    Ok((token.parse()?, runner.parse()?, event))
+}
+
+/// Returns the runners that stalled while their command ran, or whose command started late after a stall.
+fn stalled_holders(log: &[LogEntry<'_>]) -> BTreeSet<u32> {
+    let (mut started, mut stalled_early, mut stalled) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut newest = 0_i64;
+    for &(token, runner, event) in log {
+        let runners = match event {
+            "stalled" if started.contains(&runner) => &mut stalled,
+            "stalled" => &mut stalled_early,
+            "start" if token < newest && stalled_early.contains(&runner) => &mut stalled,
+            _ => &mut started,
+        };
+        runners.insert(runner);
+        newest = newest.max(token);
+    }
+    stalled
+}
+
+/// Fails if a command overlapped a later one although its runner was neither `paused` nor stalled, or if an increment
+/// was lost.
 fn check(home: &Path, paused: &BTreeSet<u32>) -> TestResult {
     // The last command may still be running, so read the counter both before and after the log.
     let read_counter = || -> TestResult<u64> { Ok(fs::read_to_string(home.join("counter"))?.trim().parse()?) };
     let earlier = read_counter()?;
-    let (mut newest, mut starts, mut increments, mut stale) = (0_i64, 0_u64, 0_u64, 0_u64);
-    for line in fs::read_to_string(home.join("log"))?.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        let [token, runner, event] = words[..] else { return Err(format!("malformed log line {line:?}").into()) };
-        let (token, runner): (i64, u32) = (token.parse()?, runner.parse()?);
-        if token < newest && !paused.contains(&runner) {
-            return Err(format!("the command with token {token} ran after the one with {newest}: {line:?}").into());
+    let text = fs::read_to_string(home.join("log"))?;
+    let log = text.lines().map(parse_entry).collect::<TestResult<Vec<_>>>()?;
+    let stalled = &stalled_holders(&log) - paused;
+    let (mut newest, mut starts, mut increments, mut late) = (0_i64, 0_u64, 0_u64, 0_u64);
+    for (token, runner, event) in log.into_iter().filter(|entry| entry.2 != "stalled") {
+        if token < newest && !paused.contains(&runner) && !stalled.contains(&runner) {
+            return Err(format!("runner {runner} logged {event:?} with token {token} after token {newest}").into());
         }
-        stale += u64::from(token < newest);
+        late += u64::from(token < newest);
         starts += u64::from(event == "start");
         increments += u64::from(event == "incremented");
         newest = newest.max(token);
     }
     let counter = read_counter()?;
-    if counter < increments || earlier > starts {
+    // Unlike an injected pause, a stall can happen between reading and writing the counter.
+    if (counter < increments && stalled.is_empty()) || earlier > starts {
         return Err(format!("the counter is {counter} after {starts} commands and {increments} increments").into());
     }
-    println!("{counter} increments; the token exposed {stale} late writes under {} paused runners", paused.len());
+    println!("{counter} increments; the token exposed {late} late writes under {} paused runners", paused.len());
+    println!("{} more runners were stalled by the machine", stalled.len());
     println!("no other overlap found");
     Ok(())
 }

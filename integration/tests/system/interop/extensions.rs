@@ -8,9 +8,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response, KEEPER_FEATURE_FLAGS_PATH,
-    MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest,
-    RemoveRecursiveRequest,
+    AuthPacket, ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response,
+    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest,
+    PathVersionRequest, RemoveRecursiveRequest, xid,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
@@ -124,6 +124,50 @@ fn keeper_writes(connection: &mut RawConnection) -> TestResult {
         assert_eq!(connection.request(1, OpCode::RemoveRecursive, &subtree(1))?.0.err, 0);
     }
     assert_eq!(multi(connection, vec![absent("/t")])?, [MultiResult::Checked]);
+    Ok(())
+}
+
+/// Regression test: the extensions listed `/zookeeper/sessions`, and `removeRecursive` revealed its number of children.
+#[test]
+fn extensions_do_not_reveal_identity_records() -> TestResult {
+    let settings = [FLAGS[0], ("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    let auth = AuthPacket { kind: 0, scheme: "digest".to_owned(), auth: Some("alice:secret".into()) };
+    connection.request(xid::AUTH, OpCode::Auth, &auth)?;
+    // The record precedes the session's first write.
+    multi(&mut connection, vec![create("/d")])?;
+
+    let mut record = BytesMut::from(&read("/zookeeper").to_bytes()[..]);
+    record.put_u8(0);
+    let (_, body) = connection.request(1, OpCode::FilteredList, &RawRecord(record))?;
+    let filtered = GetChildren2Response::from_bytes(&body)?.children;
+    let request = ChildrenPageRequest { path: "/zookeeper".into(), cursor: 0, limit: 10 };
+    let (_, body) = connection.request(1, OpCode::GetChildrenPage, &request)?;
+    let paged = ChildrenPageResponse::from_bytes(&body)?.children;
+    for mut names in [filtered, paged] {
+        names.sort();
+        assert_eq!(names, ["config", "quota"]);
+    }
+    for limit in [1, 2] {
+        let request = RemoveRecursiveRequest { path: "/zookeeper/sessions".into(), limit };
+        assert_eq!(connection.request(1, OpCode::RemoveRecursive, &request)?.0.err, ErrorCode::NoAuth.code());
+    }
+    Ok(())
+}
+
+/// Regression test: each parent of an uncommitted znode caused a scan of all uncommitted changes. That used up the
+/// budget, so a small subtree failed with `NOTEMPTY`.
+#[test]
+fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
+    let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
+    let mut connection = RawConnection::with_session(server.port(), 40_000)?;
+    multi(&mut connection, vec![create("/t"), create("/t/old")])?;
+    let mut ops: Vec<MultiOp> =
+        (0..1_000).flat_map(|index| [create(&format!("/t/{index}")), create(&format!("/t/{index}/a"))]).collect();
+    ops.push(MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/t".into(), limit: i32::MAX }));
+    assert_eq!(multi(&mut connection, ops)?.last(), Some(&MultiResult::Deleted));
+    assert_eq!(connection.request(1, OpCode::Exists, &read("/t"))?.0.err, ErrorCode::NoNode.code());
     Ok(())
 }
 

@@ -81,9 +81,18 @@ fn book_transcripts_print_the_same_on_zookeeper() -> TestResult {
 #[test]
 fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
     let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let table: [(&[&str], i32, &str); 13] = [
+    let table: [(&[&str], i32, &str); 22] = [
         (&[], 125, "requires a subcommand"),
         (&["lcok"], 125, "unrecognized subcommand 'lcok'"),
+        (&["lok"], 125, "similar"),
+        (&["lock", "/x", "--nowait", "--", "true"], 125, "a similar argument exists: '--no-wait'"),
+        (&["lock", "/x", "echo", "hi"], 125, "put `--` before the command"),
+        (&["tasks", "extra"], 125, "found; see --help"),
+        (&["lock", "/x", "--limit", "0", "--", "true"], 125, "at least 1"),
+        (&["worker", "k", "-j", "0", "--", "true"], 125, "at least 1"),
+        (&["--server", "127.0.0.1:x", "tasks"], 125, "menagerie-run: cannot connect to \"127.0.0.1:x\": \"x\" is"),
+        (&["worker", "k", "--", "/"], 126, "cannot run /"),
+        (&["worker", "k", "--", "no-such-program"], 127, "cannot run no-such-program"),
         (&["lock", "/x"], 125, "<COMMAND>"),
         (&["lock", "x", "--", "true"], 125, "a path must start with /"),
         (&["lock", "/x", "--timeout", "soon", "--", "true"], 125, "expected a number of seconds"),
@@ -146,6 +155,68 @@ fn process_group_dies_with_the_runner_and_with_the_command() -> TestResult {
 }
 
 #[test]
+fn process_group_that_a_script_creates_is_stopped_too() -> TestResult {
+    // `timeout` moves to a process group of its own, where it used to outlive the lock.
+    let script = r#"
+        echo 'trap "true >term; exit" TERM; echo $$ >new; mv new pid; for i in $(seq 999); do sleep 0.2; done' >inner
+        for signal in KILL TERM; do
+            menagerie-run lock /x --shared -- sh -c 'timeout 600 sh inner; true' &
+            await pid; kill -$signal $!; gone $(cat pid); rm pid; ls term; echo dead
+        done"#;
+    check(script, "dead\nterm\ndead\n")
+}
+
+#[test]
+fn watchdog_does_not_match_the_runners_name() -> TestResult {
+    // `pkill -9 -f menagerie-run` killed the watchdog too, so the command ran on. The watchdog leads the group.
+    let script = r#"
+        menagerie-run lock /x -- sh -c 'grep -c menagerie-run /proc/$(cut -d" " -f5 /proc/$$/stat)/cmdline'"#;
+    check(script, "0\n")
+}
+
+#[test]
+fn output_that_passes_through_a_child_is_not_lost() -> TestResult {
+    // The command's children were killed as soon as it exited, before they had written its output.
+    // They get two seconds, which a stalled machine can exceed, whereas the bug loses the output in every attempt.
+    let script = r"
+        for attempt in $(seq 10); do
+            menagerie-run lock /x -- bash -c 'exec > >(sleep 0.5; exec cat); echo complete' | grep . && break
+        done";
+    check(script, "complete\n")
+}
+
+#[test]
+fn sigint_aborts_the_calling_script() -> TestResult {
+    // The runner exited with 130 instead of dying of the signal, so bash continued with the next line.
+    let script = r"
+        echo 'kill -INT $1 $PPID; while :; do sleep 0.05; done' >ctrl-c
+        env --default-signal=INT bash -c 'menagerie-run lock /x -- sh ctrl-c $$; echo continued'; echo $?";
+    check(script, "130\n")
+}
+
+#[test]
+fn terminal_signals_do_not_suspend_the_runner() -> TestResult {
+    // A pager in a background pipeline suspended the runner, while the command ran on without the lock.
+    let script = r"
+        env --default-signal menagerie-run lock /x -- sh -c '
+            kill -TTIN $PPID; kill -TTOU $PPID; kill -TSTP $PPID'; echo $?";
+    check(script, "0\n")
+}
+
+#[test]
+fn task_is_kept_if_its_output_cannot_be_written() -> TestResult {
+    // `result` began to delete a task before it had printed the output.
+    let script = r"
+        menagerie-run master &
+        menagerie-run worker copy -- cat &
+        task=$(echo kept | menagerie-run submit copy)
+        for attempt in $(seq 10); do menagerie-run result $task >/dev/full; done
+        menagerie-run result $task; menagerie-run tasks
+        kill $(jobs -p); wait";
+    check(script, "kept\n")
+}
+
+#[test]
 fn unresponsive_server_causes_sigterm_then_sigkill() -> TestResult {
     let script = r#"
         menagerie-run lock /x -- sh -c 'trap "echo term" TERM; touch started; while :; do sleep 0.05; done' &
@@ -169,10 +240,81 @@ fn cancelling_a_task_kills_its_command() -> TestResult {
         menagerie-run worker slow -- sh -c 'echo $$ >new; mv new pid; sleep 600' &
         task=$(menagerie-run submit slow)
         await pid; menagerie-run cancel $task; gone $(cat pid)
-        menagerie-run tasks | cut -f2
+        menagerie-run tasks | cut -f2,3
         menagerie-run result $task; echo $?
         kill $(jobs -p); wait";
-    check(script, "cancelled\n1\n")
+    check(script, "slow\tcancelled\n1\n")
+}
+
+#[test]
+fn lock_with_and_without_a_limit_refuse_each_other() -> TestResult {
+    // Both commands ran at once.
+    let script = r"
+        menagerie-run lock /a -- menagerie-run lock /a --limit 1 -n -- echo both; echo $?
+        menagerie-run lock /b --limit 1 -- menagerie-run lock /b -n -- echo both; echo $?
+        menagerie-run lock /c --limit 1 -- menagerie-run leader /c -- echo both; echo $?";
+    check(script, "125\n125\n125\n")
+}
+
+#[test]
+fn submit_says_why_it_is_waiting() -> TestResult {
+    let script = r"
+        menagerie-run submit copy --wait 2>first &
+        until grep -qs 'no master' first; do sleep 0.05; done
+        menagerie-run master &
+        menagerie-run worker other -- cat &
+        until menagerie cli stat /master &>/dev/null; do sleep 0.05; done
+        menagerie-run submit copy --wait 2>second &
+        until grep -qs 'no worker handles copy' second; do sleep 0.05; done
+        menagerie-run tasks | cut -f2,3
+        kill $(jobs -p); wait";
+    check(script, "copy\twaiting\ncopy\twaiting\n")
+}
+
+#[test]
+fn timeouts_and_cancellation_send_sigterm_first() -> TestResult {
+    // The command got only SIGKILL. A timeout can precede the trap on a slow machine, so the runs repeat.
+    let script = r#"
+        echo 'trap "echo bye; touch $1.term; exit" TERM; touch $1.started; while :; do sleep 0.05; done' >job
+        menagerie-run cron /s '* * * * * *' --timeout 0.5 -- sh job cron >/dev/null &
+        menagerie-run master &
+        menagerie-run worker cancel -- sh job cancel &
+        menagerie-run worker limit -- sh job limit &
+        menagerie-run submit limit --timeout 0.5 --max-attempts 100 >/dev/null
+        task=$(menagerie-run submit cancel)
+        await cancel.started; menagerie-run cancel $task
+        await cancel.term; await limit.term; await cron.term; echo stopped"#;
+    check(script, "stopped\n")
+}
+
+#[test]
+fn register_waits_for_an_id_that_is_in_use() -> TestResult {
+    // The second instance replaced the first without a message.
+    let script = r#"
+        listed() { menagerie cli get /services/web/a 2>/dev/null | grep -o "\"port\":$1"; }
+        menagerie-run register web --id a --port 1 --no-probe -- sleep 600 &
+        first=$!
+        until listed 1; do sleep 0.05; done
+        menagerie-run register web --id a --port 2 --no-probe -- sleep 600 2>log &
+        until grep -qs 'another instance' log; do sleep 0.05; done
+        sleep 0.5; listed 1; kill $first
+        until listed 2; do sleep 0.05; done
+        kill $!; wait"#;
+    check(script, "\"port\":1\n\"port\":1\n\"port\":2\n")
+}
+
+#[test]
+fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResult {
+    // The worker failed every task. A missing interpreter shows only when the command is started.
+    let script = r"
+        echo '#!/no/such/interpreter' >broken; chmod +x broken
+        menagerie-run master &
+        task=$(echo kept | menagerie-run submit copy --max-attempts 1)
+        menagerie-run worker copy --grace-period 0 -- ./broken; echo $?
+        menagerie-run worker copy -- cat &
+        menagerie-run result $task
+        kill $(jobs -p); wait";
+    check(script, "127\nkept\n")
 }
 
 #[test]

@@ -136,8 +136,25 @@ impl TaskClient {
 
     /// Returns the name and status of every task that has not been collected, in submission order. Reads every task.
     pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
+        Ok(self.list_with_kinds().await?.into_iter().map(|(name, _, status)| (name, status)).collect())
+    }
+
+    /// Like [`TaskClient::list`], but returns the name, the kind and the status. An unreadable task has an empty kind.
+    pub async fn list_with_kinds(&self) -> Result<Vec<(String, String, TaskStatus)>, Error> {
         let driver = self.driver().await?;
         status::list(&driver.client, &driver.paths).await
+    }
+
+    /// Returns `true` if the cluster has an active master.
+    pub async fn has_master(&self) -> Result<bool, Error> {
+        let driver = self.driver().await?;
+        Ok(until_answered(|| driver.client.exists(&driver.paths.master)).await?.is_some())
+    }
+
+    /// Returns `true` if a registered worker handles tasks of this `kind`. Reads every worker's registration.
+    pub async fn has_worker(&self, kind: &str) -> Result<bool, Error> {
+        let driver = self.driver().await?;
+        status::has_worker(&driver.client, &driver.paths, kind).await
     }
 
     /// Returns all dead letters with their inputs, oldest first.

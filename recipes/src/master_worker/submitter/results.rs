@@ -57,6 +57,9 @@ pub struct TaskResults<O> {
     decode: Decode<O>,
     statuses: stream::Fuse<BoxStream<'static, IndexedStatus>>,
     deletions: VecDeque<oneshot::Receiver<()>>,
+    deletes_on_next_poll: bool,
+    /// The index and the watch of the last yielded task, until its deletion starts.
+    yielded: Option<(usize, Option<OneshotWatch>)>,
     _span: Option<Arc<SubmitSpan>>,
 }
 
@@ -88,12 +91,35 @@ impl<O> TaskResults<O> {
                 }
             });
         let statuses = stream::iter(rejected).chain(reads.buffer_unordered(MAX_BUFFERED_OUTCOMES)).boxed().fuse();
-        TaskResults { driver, names, decode, statuses, deletions: VecDeque::new(), _span: span }
+        TaskResults {
+            driver,
+            names,
+            decode,
+            statuses,
+            deletions: VecDeque::new(),
+            deletes_on_next_poll: false,
+            yielded: None,
+            _span: span,
+        }
     }
 
     /// Returns the name of the task at `index` of the input, or `None` if it was not submitted.
     pub fn name(&self, index: usize) -> Option<&str> {
         self.names.get(index)?.as_deref()
+    }
+
+    /// Keeps each yielded task until the stream is polled again. A consumer that fails to store an outcome can then
+    /// drop the stream, and collect that task later.
+    pub fn delete_on_next_poll(mut self) -> Self {
+        self.deletes_on_next_poll = true;
+        self
+    }
+
+    fn delete_yielded(&mut self) {
+        if let Some((index, watch)) = self.yielded.take() {
+            let task = self.names[index].as_deref().unwrap_or_default();
+            self.deletions.push_back(self.driver.collect(task, watch));
+        }
     }
 
     /// Waits until at most `limit` deletions are pending.
@@ -113,6 +139,7 @@ impl<O> Stream for TaskResults<O> {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
+        this.delete_yielded();
         ready!(this.poll_deletions(context, MAX_PENDING_DELETIONS));
         let Some((index, status)) = ready!(this.statuses.poll_next_unpin(context)) else {
             return this.poll_deletions(context, 0).map(|()| None);
@@ -121,17 +148,20 @@ impl<O> Stream for TaskResults<O> {
             let task = this.names[index].as_deref().unwrap_or_default();
             let outcome = decode_outcome(&this.driver, task, record, this.decode);
             if is_delivered(&outcome) {
-                this.deletions.push_back(this.driver.collect(task, watch));
+                this.yielded = Some((index, watch));
             }
             Ok(outcome?.output)
         });
+        if !this.deletes_on_next_poll {
+            this.delete_yielded();
+        }
         Poll::Ready(Some((index, output)))
     }
 }
 
 impl<O> FusedStream for TaskResults<O> {
     fn is_terminated(&self) -> bool {
-        self.statuses.is_done() && self.deletions.is_empty()
+        self.statuses.is_done() && self.deletions.is_empty() && self.yielded.is_none()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{BatchReader, optional};
 use crate::master_worker::paths::ClusterPaths;
-use crate::master_worker::record::{StatusRecord, TaskHistory, TaskRecord, decode_progress};
+use crate::master_worker::record::{StatusRecord, TaskHistory, TaskRecord, WorkerRecord, decode_progress};
 use crate::master_worker::transition::is_finished;
 
 /// The status of a task. `Display` describes it in words, such as `assigned to worker1, attempt 2, 50 %`.
@@ -113,8 +113,21 @@ impl fmt::Display for TaskStatus {
     }
 }
 
-/// Returns the name and status of every task, in submission order. An unreadable task counts as waiting.
-pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(String, TaskStatus)>, Error> {
+/// Returns `true` if a registered worker handles `kind`.
+pub(super) async fn has_worker(client: &Client, paths: &ClusterPaths, kind: &str) -> Result<bool, Error> {
+    let names = children_or_empty(client, &paths.workers).await?;
+    let workers: Vec<_> = names.iter().map(|name| paths.worker(name)).collect();
+    let mut reader = BatchReader::new();
+    for read in reader.read_all(client, &workers).await? {
+        if read?.is_some_and(|(data, _)| WorkerRecord::decode(&data).kinds.is_none_or(|kinds| kinds.contains(kind))) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the name, kind and status of every task, in submission order. An unreadable task counts as waiting.
+pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(String, String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (BatchReader::new(), BTreeMap::new());
     for worker in children_or_empty(client, &paths.assign).await? {
@@ -133,28 +146,28 @@ pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(S
         for read in reader.read_some(client, &task_paths[next..]).await? {
             let task = tasks[next].clone();
             next += 1;
-            let (czxid, history) = match read {
+            let (czxid, record) = match read {
                 Ok(None) => continue,
-                Ok(Some((_, stat))) if is_finished(&stat) => {
-                    finished.push((stat.czxid, task));
+                Ok(Some((data, stat))) if is_finished(&stat) => {
+                    finished.push((stat.czxid, task, TaskRecord::decode(&data).kind));
                     continue;
                 }
-                Ok(Some((data, stat))) => (stat.czxid, TaskRecord::decode(&data).history),
-                Err(_unreadable) => (Zxid(0), TaskHistory::default()),
+                Ok(Some((data, stat))) => (stat.czxid, TaskRecord::decode(&data)),
+                Err(_unreadable) => (Zxid(0), TaskRecord::default()),
             };
-            let status = TaskStatus::unfinished(history, placements.remove(&task));
-            found.push((czxid, task, status));
+            let status = TaskStatus::unfinished(record.history, placements.remove(&task));
+            found.push((czxid, task, record.kind, status));
         }
-        let status_paths: Vec<_> = finished.iter().map(|(_, task)| paths.status(task)).collect();
+        let status_paths: Vec<_> = finished.iter().map(|(_, task, _)| paths.status(task)).collect();
         let reads = reader.read_all(client, &status_paths).await?;
-        for (((czxid, task), path), read) in finished.into_iter().zip(&status_paths).zip(reads) {
+        for (((czxid, task, kind), path), read) in finished.into_iter().zip(&status_paths).zip(reads) {
             if let Some((data, _)) = read? {
-                found.push((czxid, task, TaskStatus::finished(StatusRecord::decode(&data, path)?)));
+                found.push((czxid, task, kind, TaskStatus::finished(StatusRecord::decode(&data, path)?)));
             }
         }
     }
     found.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
-    Ok(found.into_iter().map(|(_, task, status)| (task, status)).collect())
+    Ok(found.into_iter().map(|(_, task, kind, status)| (task, kind, status)).collect())
 }
 
 /// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache

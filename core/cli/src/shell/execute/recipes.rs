@@ -151,10 +151,11 @@ async fn services(
 /// Counts the entries by role, for example `, holds: 1, waits: 2`.
 fn summary(entries: &[RecipeEntry]) -> String {
     let mut counts: Vec<(&str, usize)> = Vec::new();
-    for name in entries.iter().map(|entry| entry.role.name()) {
+    for entry in entries {
+        let name = entry.role.name();
         match counts.iter_mut().find(|(counted, _)| *counted == name) {
-            Some((_, count)) => *count += 1,
-            None => counts.push((name, 1)),
+            Some((_, count)) => *count = count.saturating_add(entry.count),
+            None => counts.push((name, entry.count)),
         }
     }
     let counts: Vec<String> = counts.into_iter().map(|(name, count)| format!(", {name}: {count}")).collect();

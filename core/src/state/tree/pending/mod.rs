@@ -5,7 +5,7 @@
 
 mod quotas;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -139,38 +139,24 @@ impl PendingTree {
         }
     }
 
-    /// Returns the paths of the children that `parent` will have, in unspecified order. `parent` must not be the root.
-    ///
-    /// Each applied child and each pending one costs its path's length plus `overhead`. If there are pending ones, each
-    /// change in the overlay also costs 1. The cost is taken from `budget`; returns `None` if that is too small.
-    pub fn child_paths(
-        &self,
-        tree: &DataTree,
-        parent: &str,
-        overhead: usize,
-        budget: &mut usize,
-    ) -> Option<Vec<String>> {
-        let mut paths = Vec::new();
-        for name in tree.node(parent).into_iter().flat_map(|node| node.children()) {
-            let child = path::join(parent, name);
-            *budget = budget.checked_sub(child.len() + overhead)?;
-            if self.node(tree, &child).is_some() {
-                paths.push(child);
+    /// Returns the number of pending changes, which determines the cost of [`PendingTree::created_below`].
+    pub fn change_count(&self) -> usize {
+        self.by_zxid.len()
+    }
+
+    /// Returns the descendants of `root` that will exist but are not in `tree`, grouped by their parent's path. `root`
+    /// must not be `/`.
+    pub fn created_below(&self, tree: &DataTree, root: &str) -> BTreeMap<&str, Vec<&str>> {
+        let mut created: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        // Unlike the slab, the queue has no vacant slots. An entry's newest record is its only one with its zxid.
+        for entry in self.by_zxid.iter().filter_map(|(zxid, key)| self.entries.get(*key).filter(|it| it.zxid == *zxid))
+        {
+            let is_below = entry.path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'));
+            if is_below && entry.node.is_some() && tree.node(&entry.path).is_none() {
+                created.entry(path::parent(&entry.path)).or_default().push(&entry.path);
             }
         }
-        if paths.len() < self.node(tree, parent).map_or(0, |node| node.children as usize) {
-            *budget = budget.checked_sub(self.by_zxid.len())?;
-            // Unlike the slab, the queue has no vacant slots. An entry's newest record is its only one with its zxid.
-            let entries =
-                self.by_zxid.iter().filter_map(|(zxid, key)| self.entries.get(*key).filter(|it| it.zxid == *zxid));
-            for entry in entries.filter(|entry| entry.node.is_some() && path::parent(&entry.path) == parent) {
-                if tree.node(&entry.path).is_none() {
-                    *budget = budget.checked_sub(entry.path.len() + overhead)?;
-                    paths.push(entry.path.to_string());
-                }
-            }
-        }
-        Some(paths)
+        created
     }
 
     /// Starts a new write, whose changes can be rolled back.

@@ -23,10 +23,10 @@ const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
 /// The order of the counts on a page.
-const ROLE_ORDER: [RecipeRole; 16] = {
+const ROLE_ORDER: [RecipeRole; 17] = {
     use RecipeRole::{
         Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Interrupted, Leads, Member, Missed, Next,
-        Retrying, Running, Taken, Waits,
+        Overdue, Retrying, Running, Taken, Waits,
     };
     [
         Leads,
@@ -36,6 +36,7 @@ const ROLE_ORDER: [RecipeRole; 16] = {
         Taken,
         Waits,
         Next,
+        Overdue,
         Running,
         Delayed,
         Retrying,
@@ -205,7 +206,8 @@ fn counts(detected: &DetectedRecipe) -> Markup {
     });
     html! {
         @for role in ROLE_ORDER {
-            @let read = detected.entries.iter().filter(|entry| entry.role == role).count();
+            @let entries = detected.entries.iter().filter(|entry| entry.role == role);
+            @let read = entries.map(|entry| entry.count).fold(0, usize::saturating_add);
             @let count = read + if rest == Some(role) { detected.more } else { 0 };
             @let (tone, label) = style(role);
             @if count > 0 { (badge(tone, &format!("{} {label}", number(count)))) " " }
@@ -225,7 +227,7 @@ fn style(role: RecipeRole) -> (&'static str, &'static str) {
         RecipeRole::Draining | RecipeRole::Retrying => ("warn", role.name()),
         RecipeRole::Delayed | RecipeRole::Next => ("info", role.name()),
         RecipeRole::Done | RecipeRole::Cancelled => ("", role.name()),
-        RecipeRole::Failed | RecipeRole::Interrupted | RecipeRole::Missed => ("bad", role.name()),
+        RecipeRole::Failed | RecipeRole::Interrupted | RecipeRole::Missed | RecipeRole::Overdue => ("bad", role.name()),
         RecipeRole::DeadLetter => ("bad", "in dead letters"),
     }
 }
