@@ -52,6 +52,10 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
     }
     let mismatch = |reason| Error::EpochMismatch { dir: snap_dir.to_owned(), reason };
     let current = match stored_current {
+        // Both servers create `currentEpoch` first. The lost file may have contained -1.
+        None if stored_accepted.is_some() => {
+            return Err(mismatch(format!("currentEpoch is missing, although acceptedEpoch is {accepted}")));
+        }
         None => logged,
         Some(current) if current >= logged => current,
         Some(current) => match (EpochFile::current_tmp(snap_dir).read(disk), stored_accepted) {
@@ -69,12 +73,11 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
     if accepted < current {
         return Err(mismatch(format!("acceptedEpoch is {accepted}, less than currentEpoch, which is {current}")));
     }
-    // Write `acceptedEpoch` first, so that a crash cannot leave `currentEpoch` greater than `acceptedEpoch`.
-    if stored_accepted != Some(accepted) {
-        accepted_file.write(disk, accepted)?;
-    }
     if stored_current != Some(current) {
         current_file.write(disk, current)?;
+    }
+    if stored_accepted != Some(accepted) {
+        accepted_file.write(disk, accepted)?;
     }
     Ok(StoredEpochs { accepted, current: Some(current) })
 }
@@ -112,7 +115,7 @@ mod tests {
     fn missing_epochs_default_to_the_last_logged_epoch() {
         assert_eq!(read(Zxid::ZERO, &[]), Ok((0, 0)));
         assert_eq!(read(Zxid::new(3, 9), &[]), Ok((3, 3)));
-        assert_eq!(read(Zxid::new(3, 9), &[("acceptedEpoch", "5")]), Ok((5, 3)));
+        assert!(read(Zxid::new(3, 9), &[("acceptedEpoch", "3")]).unwrap_err().contains("currentEpoch is missing"));
         assert_eq!(read(Zxid::new(3, 9), &[("currentEpoch", "3")]), Ok((3, 3)));
         assert_eq!(read(Zxid::new(3, 9), &[("acceptedEpoch", "5"), ("currentEpoch", "4")]), Ok((5, 4)));
     }

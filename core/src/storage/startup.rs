@@ -154,9 +154,7 @@ impl Startup<'_> {
             }
             Error::LostTail { expected, .. } => *expected,
             Error::LogGap { before, .. } => *before,
-            Error::NoSnapshot { .. } | Error::NoReadableSnapshot { .. } => {
-                Zxid(damage::has_transactions(disk, snap_dir, log_dir)?.into())
-            }
+            Error::NoSnapshot { .. } | Error::NoReadableSnapshot { .. } => Zxid(1),
             _ => Zxid::ZERO,
         };
         damage::record(disk, snap_dir, shown_by_error.max(self.watermarks()?.last()), &error.to_string())
