@@ -104,8 +104,9 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
         permit = soon("the next waiter acquires the permit", task).await???;
     }
     // A release wakes only the first waiter, which lists the leases again. Its successor then lists the queue once, and
-    // lists the leases once if the permit is already free or twice otherwise.
-    assert_eq!(proxy.request_count(OpCode::GetChildren) - listings_before.0, WAITERS - 1);
+    // lists the leases once if the permit is already free or twice otherwise. Each new holder also lists the
+    // semaphore's own znode, to check that it is not used as a lock.
+    assert_eq!(proxy.request_count(OpCode::GetChildren) - listings_before.0, (WAITERS - 1) + WAITERS);
     let lease_listings = proxy.request_count(OpCode::GetChildren2) - listings_before.1;
     assert!((WAITERS..2 * WAITERS).contains(&lease_listings), "{lease_listings}");
     Ok(())

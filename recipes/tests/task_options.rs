@@ -401,7 +401,7 @@ async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
     let task = tasks.attach_raw("task-7").await?;
     for error in [task.result().await.err(), task.status().try_next().await.err()] {
         let message = error.ok_or("the task exists")?.to_string();
-        assert!(message.starts_with("task-7 does not exist") && message.contains("result_ttl"), "{message}");
+        assert!(message.starts_with("task-7 does not exist") && message.contains("has expired"), "{message}");
     }
     let message = tasks.requeue_raw("task-7").await.err().ok_or("the dead letter exists")?.to_string();
     assert!(message.starts_with("task-7 has no dead letter"), "{message}");

@@ -202,10 +202,14 @@ impl Replica {
         else {
             return;
         };
-        if valid {
+        if !valid {
+            self.reject_resume(conn, session, read_only);
+        } else if self.shared.has_session(session) {
             self.accept_resume(conn, session, timeout_ms, read_only);
         } else {
-            self.reject_resume(conn, session, read_only);
+            // The session's close has overtaken the answer, or a ZooKeeper leader has answered before its creation was
+            // committed. The client's next attempt gets a definite answer.
+            self.outputs.push_back(ReplicaOutput::Close { conn });
         }
     }
 

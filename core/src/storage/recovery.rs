@@ -208,7 +208,7 @@ fn open_log(
     LogIterator::from_zxid(disk, log_dir, image.tree.last_zxid().next(), options.max_entry_bytes)
 }
 
-/// Returns the zxids that the server is known to have had: the watermarks, and those of the skipped snapshots.
+/// Returns the zxids that the server is known to have had: the watermarks, and the skipped snapshots' zxids.
 fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<Watermarks, Error> {
     let mut expected = Watermarks::read(disk, snap_dir)?;
     for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {

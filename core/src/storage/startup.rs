@@ -38,7 +38,7 @@ pub struct StartOptions {
     pub store: StoreOptions,
 }
 
-/// What a server's files show about the transactions that it has acknowledged.
+/// Whether a server's files still hold the transactions that it has acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocalHistory {
     /// Nothing is missing. The epochs of a standalone server are 0.

@@ -1,4 +1,4 @@
-//! The file `watermarks` in the snapshot directory: a lower bound for what the other files must contain.
+//! The file `watermarks` in the snapshot directory: a lower bound for the contents of the other files.
 //!
 //! ZooKeeper's formats cannot show that a log has lost its end, that a file is missing between two epochs, or that an
 //! epoch file was deleted. This file records the member's epochs and the last durable zxid of each epoch. ZooKeeper

@@ -1,7 +1,7 @@
 //! Decides which member is wrong when trees differ, and keeps the evidence about this member's tree between roles.
 //!
-//! The digest in a transaction is only the leader's prediction, so a mismatch does not show who is wrong. The leader
-//! therefore collects the digests of the actual trees at one zxid (see `leader::digests`). The rules are:
+//! The digest in a transaction is only the leader's prediction, so a mismatch does not show which tree is wrong. The
+//! leader therefore collects the digests of the actual trees at one zxid (see `leader::digests`). The rules are:
 //!
 //! - A member discards its tree only if a quorum agrees on another tree. The leader has one vote like any member.
 //! - A tree that came from a leader's snapshot repeats that leader's errors. It counts towards no quorum until a quorum

@@ -213,8 +213,9 @@ async fn axum_example_explains_an_unreachable_server() -> Result {
     let mut command = Command::new(env!("CARGO_BIN_EXE_axum_service"));
     let output = command.env("MENAGERIE_CONNECT", "127.0.0.1:1").output().await?;
     let printed = String::from_utf8_lossy(&output.stderr);
-    let last = printed.lines().last().unwrap_or_default();
-    assert!(!output.status.success() && last.starts_with("error: ") && last.contains("127.0.0.1:1"), "{printed}");
+    // The session's thread may still log after the error.
+    let is_explained = printed.lines().any(|line| line.contains("error: cannot connect to 127.0.0.1:1"));
+    assert!(!output.status.success() && is_explained, "{printed}");
     Ok(())
 }
 

@@ -273,6 +273,29 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
     ensemble.assert_same_digest();
 }
 
+/// Regression test: the follower accepted the session, and then served reads for it indefinitely.
+#[test]
+fn session_that_ended_during_its_revalidation_is_not_resumed() {
+    let mut ensemble = TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let opened = ensemble.connect(leader, 1, 0).unwrap();
+    let session = opened.session_id;
+    ensemble.call(leader, 1, session, OpCode::CloseSession, &PathRecord::default());
+    let request = ConnectRequest {
+        timeout_ms: 4_000,
+        session_id: session,
+        password: opened.password,
+        ..ConnectRequest::default()
+    };
+    ensemble.input(follower, ReplicaInput::Connect { conn: 2, request });
+    let (&link, _) = ensemble.links.iter().rfind(|(_, ends)| **ends == (follower, leader)).unwrap();
+    let packet = ZabPacket::Revalidated { session, valid: true };
+    ensemble.zab_input(follower, zab::ZabInput::Packet { link, packet });
+    ensemble.run_until_idle();
+    assert!(ensemble.was_closed(follower, 2));
+    assert!(!ensemble.outputs.iter().any(|(_, output)| matches!(output, ReplicaOutput::Connected { conn: 2, .. })));
+}
+
 #[test]
 fn leader_expires_an_idle_session_on_a_follower() {
     let mut ensemble = TestEnsemble::new();

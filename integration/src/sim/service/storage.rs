@@ -55,6 +55,8 @@ pub struct RealStorage {
     planted_bug: Option<ServiceBug>,
     /// The storage faults since the last snapshot installation, each with the changed file if there is only one.
     damages: Vec<Option<PathBuf>>,
+    /// A copy of the disk from before the first of `damages`.
+    undamaged: MemDisk,
     /// Number of snapshots received, which makes their temporary file names unique.
     snapshots_received: u64,
     /// A separate RNG, so that using real storage does not consume the random numbers that choose the faults.
@@ -89,6 +91,7 @@ impl RealStorage {
             options,
             planted_bug: run.planted_bug,
             damages: Vec::new(),
+            undamaged: MemDisk::new(),
             snapshots_received: 0,
             rng,
         }
@@ -228,7 +231,17 @@ impl RealStorage {
             return Ok(());
         }
         let last_record = file_damage::last_record(&self.disk, self.log_dir);
+        let before = self.disk.fork();
+        if !self.is_damaged() {
+            self.undamaged = before.fork();
+        }
         let changed = damage.apply(&self.disk, [Path::new(DIR), self.log_dir], !self.is_damaged(), &mut self.rng)?;
+        // Flipping the same bit again would repair the file, after the oracle has recorded the loss.
+        if let Some(path) = &changed
+            && self.disk.contents(path).is_ok_and(|now| self.undamaged.contents(path).is_ok_and(|old| old == now))
+        {
+            self.disk.insert_file(path, &before.contents(path)?);
+        }
         self.damages.push(changed);
         match (self.planted_bug, damage, last_record) {
             (Some(ServiceBug::WatermarksIgnored), ..) => self.disk.insert_file(&watermarks, b""),

@@ -25,7 +25,7 @@ fn files_in(directory: &Path) -> TestResult<Vec<PathBuf>> {
 #[test]
 fn data_and_audit_files_are_closed_to_other_users_but_not_to_the_group() -> TestResult {
     let (audit, probe) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    // The servers inherit the umask of this process, which decides what the group gets.
+    // The servers inherit the umask of this process, which limits the permissions of the group.
     fs::write(probe.path().join("file"), "")?;
     let expected = mode(&probe.path().join("file"))? & 0o660;
     let file = audit.path().join("audit.log").display().to_string();

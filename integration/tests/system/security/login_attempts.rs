@@ -1,4 +1,4 @@
-//! Tests what failed logins cost, and what they leave in the log and the audit log.
+//! Tests the delay after failed logins, and their lines in the log and the audit log.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

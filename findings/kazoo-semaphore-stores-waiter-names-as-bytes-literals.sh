@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Kazoo 2.11.0 (PyPI) on ZooKeeper 3.8.0 (Debian): `Semaphore.cancel()` does not end a pending `acquire()` unless the
-# caller is the first waiter. Kazoo documents the method as cancelling a pending acquire, without such a condition.
+# Kazoo 2.11.0 (PyPI) on ZooKeeper 3.8.0 (Debian): a client that waits for a Semaphore is recorded as `b'name'` instead
+# of `name`. Kazoo documents the identifier as a way to find out who the contenders are.
 #
-# Waiters queue in an internal lock, and `cancel()` does not cancel that lock. A later waiter therefore stays blocked
-# until all waiters ahead of it have left. Observed on 2026-12-26:
+# Waiters queue in an internal lock at `lock_path`. The semaphore passes its identifier to that lock already encoded,
+# and the lock calls `str()` on the bytes. The same client has the correct name once it holds a lease. Observed on
+# 2026-12-26:
 #
-#     kazoo 2.11.0: waiter 2, 10 s after cancel(): still blocked
-#     kazoo 2.11.0: waiter 1, 10 s after cancel(): CancelledError
+#     kazoo 2.11.0: while waiting, contenders() lists: b'worker-2'
+#     kazoo 2.11.0: after acquiring, lease_holders() lists: worker-2
 #
 # Needs Debian 12, python3 with pip, and java 17. Fails if the behaviour changes.
 set -euo pipefail
@@ -35,29 +36,20 @@ def connect():
     client.start(300)
     return client
 
-def wait(number, semaphore):
-    try:
-        outcomes[number] = semaphore.acquire()
-    except Exception as error:
-        outcomes[number] = type(error).__name__
-
-holder, waiters, outcomes = connect(), {}, {}
-holder.Semaphore("/pool").acquire()
-for number in 1, 2:
-    semaphore = connect().Semaphore("/pool")
-    thread = threading.Thread(target=wait, args=(number, semaphore), daemon=True)
-    thread.start()
-    waiters[number] = semaphore, thread
-    while len(holder.get_children("/pool-__lock__")) < number:
-        time.sleep(0.1)
-for number in 2, 1:
-    semaphore, thread = waiters[number]
-    semaphore.cancel()
-    thread.join(10)
-    print(f"kazoo {__version__}: waiter {number}, 10 s after cancel(): {outcomes.get(number, 'still blocked')}")
+client = connect()
+holder, waiter = client.Semaphore("/pool", "worker-1"), connect().Semaphore("/pool", "worker-2")
+holder.acquire()
+thread = threading.Thread(target=waiter.acquire, daemon=True)
+thread.start()
+while not (contenders := client.Lock(waiter.lock_path).contenders()):
+    time.sleep(0.1)
+print(f"kazoo {__version__}: while waiting, contenders() lists:", *contenders)
+holder.release()
+thread.join()
+print(f"kazoo {__version__}: after acquiring, lease_holders() lists:", *waiter.lease_holders())
 PYTHON
 ) || { cat log; exit 1; }
-expected='kazoo 2.11.0: waiter 2, 10 s after cancel(): still blocked
-kazoo 2.11.0: waiter 1, 10 s after cancel(): CancelledError'
+expected="kazoo 2.11.0: while waiting, contenders() lists: b'worker-2'
+kazoo 2.11.0: after acquiring, lease_holders() lists: worker-2"
 echo "$seen"
 [ "$seen" = "$expected" ] || { echo "the behaviour has changed; expected:"; echo "$expected"; exit 1; }
