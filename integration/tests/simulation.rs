@@ -60,7 +60,7 @@ fn never_active_pending_config_is_ignored() -> TestResult {
 }
 
 /// Regression test: a member that won every election but could not gather a quorum left the ensemble without a leader.
-/// This runs a sample of the graphs. `simulate --partitions --seeds 5096` runs all of three members and 1,000 of five.
+/// This runs a sample of the graphs. `simulate --partitions --seeds 4096` runs all graphs of three members.
 #[test]
 fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
     let mut sum = PartitionReport::default();

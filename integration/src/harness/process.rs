@@ -110,6 +110,20 @@ pub fn signal(pid: u32, signal: &str) -> io::Result<()> {
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("kill -{signal} {pid}: {status}"))) }
 }
 
+/// Sends `SIGSTOP`, and waits until every thread has stopped. On a busy machine, threads run on for a moment.
+pub fn pause(pid: u32) -> io::Result<()> {
+    signal(pid, "STOP")?;
+    let is_running = |task: fs::DirEntry| {
+        let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
+        ["State:\tR", "State:\tS", "State:\tD"].iter().any(|state| status.contains(state))
+    };
+    let any_runs = || fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|tasks| tasks.flatten().any(is_running));
+    if wait::until(Duration::from_mins(1), || !any_runs()) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("process {pid} did not stop")))
+}
+
 /// Runs a command to completion, and returns its standard output followed by its standard error.
 pub fn combined_output(command: &mut Command) -> io::Result<String> {
     let output = command.output()?;

@@ -138,7 +138,7 @@ impl MemberProcess {
 
     /// Pauses the process with `SIGSTOP`. Its connections stay open, but it does not respond.
     pub fn pause(&self) -> io::Result<()> {
-        self.pid().map_or(Ok(()), |pid| process::signal(pid, "STOP"))
+        self.pid().map_or(Ok(()), process::pause)
     }
 
     /// Resumes the process with `SIGCONT`.

@@ -116,7 +116,7 @@ async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
     for (key, value, peer_message, own_message) in [
         ("sslQuorum", "false", "does not use TLS", "sslQuorum=true"),
         ("ssl.quorum.keyStore.location", unknown.as_str(), "not signed by a trusted CA", "local keyStore"),
-        ("ssl.quorum.keyStore.location", elsewhere.as_str(), "ssl.quorum.clientHostnameVerification", ""),
+        ("ssl.quorum.keyStore.location", elsewhere.as_str(), "matches neither its address", ""),
     ] {
         let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?, &authority)?;
         let mut ensemble = builder.set_for(3, key, value).prepare()?;
