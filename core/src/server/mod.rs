@@ -234,7 +234,7 @@ pub async fn run(
             () = server.failed() => true,
         };
         let is_restored = server.context.is_restored();
-        let is_damaged = server.context.restarts_after_damage.load(Ordering::Acquire);
+        let is_damaged = server.context.restart_requested.load(Ordering::Acquire);
         if is_damaged {
             // The tree may be empty or contain an uncommitted reconfiguration, so use Zab's active configuration.
             let members = server.context.damage.borrow().members.clone().filter(|_| config.reconfig_enabled);

@@ -179,7 +179,7 @@ fn assemble(
     let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
     let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics)?;
     let snapshotter = Arc::clone(&writer.snapshotter);
-    let restarts_after_damage = writer.restarts_after_damage.clone().unwrap_or_default();
+    let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), (disk, tasks), read_only) = (watch::channel(replica.role()), mpsc::channel(), Arc::default());
     let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(PeerDriver::quorum);
     let (scrubbing, stop_scrubbing) = mpsc::channel();
@@ -228,7 +228,7 @@ fn assemble(
         snapshotter,
         restored: AtomicBool::new(false),
         damage,
-        restarts_after_damage,
+        restart_requested,
         config,
     };
     with_scrubber(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None }, stop_scrubbing)
@@ -245,7 +245,7 @@ fn open_replica(
 ) -> Result<(Replica, Arc<SharedReplicaState>, DiskWorker), ServerError> {
     let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge, commits, .. } =
         recovered;
-    let restarts_after_damage = member.is_some().then(Arc::default);
+    let restart_requested = member.is_some().then(Arc::default);
     let shared = build_shared_state(config, tree, sessions, sink);
     let replica = make_replica(config, member.zip(history), &shared, clock.now())?;
     let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
@@ -262,7 +262,7 @@ fn open_replica(
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         clock,
         metrics: Arc::clone(metrics),
-        restarts_after_damage,
+        restart_requested,
     };
     Ok((replica, shared, writer))
 }

@@ -32,7 +32,7 @@ pub(super) fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> 
 }
 
 /// Reads the epoch files in `snap_dir`. `last_logged` is the last recovered zxid; missing files are created with its
-/// epoch.
+/// epoch. If only `currentEpoch` is missing, that is damage.
 ///
 /// A member may crash after logging transactions from a new leader but before writing the new `currentEpoch`. This
 /// function then repairs `currentEpoch`. Like ZooKeeper, it uses a `currentEpoch.tmp` left by a ZooKeeper server.

@@ -115,8 +115,7 @@ impl TlsSocket {
     /// Like [`Self::try_write`] for a sequence of length-prefixed frames, each of which starts a new TLS record. All
     /// records go out in one system call. `frames` must continue where the previous call stopped.
     ///
-    /// ZooKeeper frames its messages this way, and Kazoo depends on it: after each message Kazoo polls the TCP socket,
-    /// so it does not notice a second message that is already decrypted.
+    /// ZooKeeper frames its messages this way, and clients may depend on it.
     pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
         self.try_flush()?;
         if frames.is_empty() {

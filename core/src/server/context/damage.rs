@@ -78,7 +78,7 @@ pub(crate) async fn restart_when_loss_is_accepted(context: Arc<ServerContext>) {
             let checked = tokio::task::spawn_blocking(move || storage::is_loss_accepted(disk().as_ref(), &dir)).await;
             if matches!(checked, Ok(Ok(true))) {
                 tracing::warn!("the operator has accepted the loss; restarting with the readable data");
-                context.restarts_after_damage.store(true, Ordering::Release);
+                context.restart_requested.store(true, Ordering::Release);
                 // Sending fails only if the replica thread has already exited.
                 let _ = context.events.send(LoopEvent::Stop);
                 return;

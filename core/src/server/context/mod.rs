@@ -66,8 +66,9 @@ pub(crate) struct ServerContext {
     /// Whether a restored backup is staged on disk to replace the state at the next start.
     pub(super) restored: AtomicBool,
     pub(super) damage: watch::Receiver<damage::DamageStatus>,
-    /// Whether the server stops in order to recover again: its files are damaged, or the operator has accepted a loss.
-    pub(super) restarts_after_damage: Arc<AtomicBool>,
+    /// Whether the server stops in order to recover again: its files are damaged, the operator has accepted a loss, or
+    /// its disk is full of transactions that are not applied yet.
+    pub(super) restart_requested: Arc<AtomicBool>,
 }
 
 impl ServerContext {

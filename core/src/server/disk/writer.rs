@@ -85,7 +85,7 @@ pub(crate) struct DiskWorker {
     pub(crate) clock: UptimeClock,
     pub(crate) metrics: Arc<ServerMetrics>,
     /// Set before the thread exits to have the server restarted. `None` for a standalone server, which never needs it.
-    pub(crate) restarts_after_damage: Option<Arc<AtomicBool>>,
+    pub(crate) restart_requested: Option<Arc<AtomicBool>>,
 }
 
 /// The reason the disk thread exits.
@@ -130,7 +130,7 @@ impl DiskWorker {
     /// Requests a restart without history if `error` shows that an ensemble member's files are damaged. Returns any
     /// other error.
     fn on_failure(&mut self, error: Error) -> Result<(), Error> {
-        let Some(restarts) = self.restarts_after_damage.as_ref().filter(|_| error.is_damage()) else {
+        let Some(restarts) = self.restart_requested.as_ref().filter(|_| error.is_damage()) else {
             return Err(error);
         };
         tracing::error!(%error, "this member's files are damaged; restarting to get a snapshot from the leader");
@@ -173,7 +173,7 @@ impl DiskWorker {
     /// Requests a restart if a member cannot finish a sync for lack of space, and cannot purge its log because the tree
     /// advances only after the sync. Recovery applies the whole log, so that a snapshot can then replace it.
     fn restart_if_deadlocked(&self) -> Result<(), DiskThreadExit> {
-        match &self.restarts_after_damage {
+        match &self.restart_requested {
             Some(restarts) if self.reclaimer.is_blocked_by_unapplied_log(&self.snapshotter) => {
                 tracing::warn!("the disk is full of transactions that are not applied yet; restarting to purge them");
                 restarts.store(true, Ordering::Release);

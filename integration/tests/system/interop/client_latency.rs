@@ -19,7 +19,7 @@ const MAX_LATENCY: Duration = Duration::from_secs(1);
 /// The maximum plaintext size of a TLS record, in bytes.
 const MAX_RECORD_BYTES: usize = 16 * 1024;
 
-/// Regression test: Kazoo waited for its next ping, about 3 s, whenever a TLS record held more than one message.
+/// Regression test: calls from Kazoo over TLS paused for about 3 s.
 #[test]
 fn kazoo_never_stalls() -> TestResult {
     let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };

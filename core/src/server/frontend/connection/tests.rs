@@ -45,7 +45,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::R
         snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), None, Arc::clone(&shared), Arc::default())),
         restored: false.into(),
         damage: crate::server::context::damage::DamageReporter::new(None).1,
-        restarts_after_damage: Arc::default(),
+        restart_requested: Arc::default(),
         shared,
         registry: Arc::new(ConnectionRegistry::default()),
         metrics: Arc::new(ServerMetrics::default()),
