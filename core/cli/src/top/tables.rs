@@ -92,7 +92,7 @@ impl Tab {
     }
 }
 
-/// Returns the findings and all tables that have rows.
+/// Returns the findings, the member table, the notes, and the first `PLAIN_ROWS` rows of each tab that has rows.
 pub(super) fn plain_text(snapshot: &Snapshot<'_>) -> String {
     let mut text = if snapshot.findings.is_empty() { format!("{NO_FINDINGS}\n") } else { String::new() };
     // Writing to a `String` cannot fail.

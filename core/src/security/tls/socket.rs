@@ -112,8 +112,9 @@ impl TlsSocket {
         Ok(bytes.len())
     }
 
-    /// Like [`Self::try_write`] for a sequence of length-prefixed frames, each of which starts a new TLS record. All
-    /// records go out in one system call. `frames` must continue where the previous call stopped.
+    /// Like [`Self::try_write`] for a sequence of length-prefixed frames, each of which starts a new TLS record.
+    /// Stops taking input once it has reached `MAX_WRITE_BYTES`, and writes the records to the socket as one buffer.
+    /// Returns the number of bytes taken. `frames` must continue where the previous call stopped, even within a frame.
     ///
     /// ZooKeeper frames its messages this way, and clients may depend on it.
     pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {

@@ -142,6 +142,7 @@ fn keep_client_addresses(
 }
 
 /// Returns whether `line` ends with an odd number of backslashes, which continues it on the next line.
+/// Unlike `properties::parse`, this ignores whitespace after the backslashes.
 fn ends_in_continuation(line: &[u8]) -> bool {
     let text = line.trim_ascii_end();
     text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1

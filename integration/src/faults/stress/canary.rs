@@ -34,6 +34,7 @@ pub struct CanaryStats {
     /// Number of acknowledged writes.
     pub writes: u64,
     /// The longest time from starting a write to its acknowledgement, including retries after connection loss.
+    /// A write that is never acknowledged counts with the time until [`CanaryClient::stop`] returns.
     pub slowest: Duration,
     /// Start time of the write that has not been acknowledged yet.
     pending_since: Option<Instant>,

@@ -105,7 +105,7 @@ impl CuratorInstall {
     }
 }
 
-/// An installation of Kazoo 2.8.0, with which tests run Kazoo programs.
+/// The system's installation of Kazoo, with which tests run Kazoo programs. Its version is not checked.
 #[derive(Clone, Copy, Debug)]
 pub struct KazooInstall;
 
