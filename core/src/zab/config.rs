@@ -50,7 +50,8 @@ pub struct ZabConfig {
     /// [`super::ZabOutput::ReadHistory`].
     pub reads_history: bool,
     /// `forceSnapshotSync`: sync every learner with a snapshot, even if it is only slightly behind. A learner whose log
-    /// is ahead of the snapshot is exempt, because it must keep transactions that it may have acknowledged.
+    /// is ahead of the snapshot is exempt, because it must keep transactions that it may have acknowledged. The
+    /// setting is ignored while the leader's own tree may be wrong, so that the tree is not copied to learners.
     pub force_snapshot_sync: bool,
     /// The limit on concurrent SNAP syncs (`leader.maxConcurrentSnapSyncs`). Observers over the limit are disconnected.
     /// Voters never are, because a quorum may need them.

@@ -1,6 +1,9 @@
 //! The parameters of one simulation run. Together with the code, they determine every event of the run.
 
 /// The parameters of one run. `B` is the type of the bugs that can be planted.
+///
+/// "Consensus only" marks a field for the simulation of Zab alone, and "Service only" a field for the simulation of
+/// complete members with clients.
 #[derive(Clone, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct SimOptions<B> {

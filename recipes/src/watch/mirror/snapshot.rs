@@ -80,7 +80,7 @@ pub(super) struct UnreadableNode {
 }
 
 impl<T> CacheSnapshot<T> {
-    /// Returns the znode at `path`, if it is cached and readable.
+    /// Returns the znode at `path`, or `None` if it is not cached or its data could not be read or decoded.
     pub fn get(&self, path: &str) -> Option<&Arc<CachedNode<T>>> {
         self.entries.get(path).and_then(CacheEntry::readable)
     }

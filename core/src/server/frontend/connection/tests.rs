@@ -99,7 +99,7 @@ fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionH
     (ClientConnection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
 }
 
-/// Returns a connection to a server without throttles, and the receiver of that server's events.
+/// Returns a connection to a server with the default throttle settings, and the receiver of that server's events.
 fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<LoopEvent>) {
     let (context, events) = context(&ThrottleConfig::default());
     let (connection, handle) = connection(context);
