@@ -231,7 +231,8 @@ impl IntoFuture for PersistentNodeBuilder {
     /// Creates the znode, and waits until it exists.
     ///
     /// # Cancel safety
-    /// Dropping the future leaves no znode or watch behind.
+    /// Dropping the future removes its watch and deletes the znode in the background. A non-ephemeral znode can remain
+    /// if the reply to the create had not arrived and another client has overwritten the data.
     fn into_future(self) -> Self::IntoFuture {
         let wait_timeout = WaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))

@@ -63,7 +63,8 @@ impl<'a> ExactlyOnceWrite<'a> {
                 may_have_applied = true;
             } else if !error.is_retryable() {
                 let is_definite = !may_have_applied || proves_not_applied(&error);
-                // Report the error that made the outcome unknowable, not the original connection loss.
+                // If an earlier attempt may have been applied, the source of `Indeterminate` is the error that ended
+                // the retries, not that attempt's connection loss.
                 return Err(if is_definite {
                     error.into()
                 } else {

@@ -227,7 +227,8 @@ impl QueueEntry {
     /// Leaves the queue, and waits until the znode is deleted.
     ///
     /// # Errors
-    /// Fails if the server rejects the delete. The znode then remains until its session ends.
+    /// Fails if the server rejects the delete. An ephemeral znode then remains until its session ends, and a durable
+    /// znode remains indefinitely.
     pub(crate) async fn leave(self) -> Result<(), Error> {
         let QueueEntry { client, node, node_loss, cleanup, .. } = self;
         let removal = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node)).finish_or_expire().await;

@@ -178,7 +178,7 @@ pub enum ZabPacket {
     UpToDate,
     /// DIFF: the transactions that follow extend the learner's log.
     Diff {
-        /// The last zxid that the leader knows to be committed.
+        /// The leader's last committed zxid, or the last zxid in its log if it has not yet established its epoch.
         zxid: Zxid,
         /// The header of the leader's transaction with the learner's last zxid, so that the learner can check that it
         /// has the same transaction. ZooKeeper sends none and ignores it.

@@ -47,9 +47,9 @@ async fn standalone_server_refuses_an_empty_zookeeper_leader() -> TestResult {
     assert_refuses(&mut ensemble)
 }
 
-/// The new ensemble reuses the old one's zxids. It has no transactions, fewer than the old one, or more. In the last
-/// case the leader finds the member's zxid in its log on disk. A member that is pointed at another ensemble is in the
-/// same situation.
+/// Members 2 and 3 are wiped and start a new history that reuses the old zxids. Member 1 must refuse to join them,
+/// whether the new history is empty, shorter than its own, longer, or so long that the leader has to look up member 1's
+/// zxid in the on-disk log. A member that is pointed at another ensemble is in the same situation.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_refuses_two_wiped_members_whatever_their_zxid() -> TestResult {
     let mut ensemble = three()?.set("snapshotSizeFactor", "100000").start()?;

@@ -62,7 +62,7 @@ pub(super) struct SessionSample {
     pub(super) address: String,
     /// Packets received on the connection.
     pub(super) received: u64,
-    /// Packets per second since the previous sample. `None` for a new connection.
+    /// Packets per second since the previous sample. `None` for a new connection, or if there is no recent sample.
     pub(super) per_second: Option<f64>,
 }
 

@@ -37,7 +37,7 @@ pub(super) struct RequestGate {
     action: Option<Box<RunningAction>>,
 }
 
-/// An action whose request is at the front of the input.
+/// An [`OperatorAction`] in progress. Its request stays at the front of the input buffer until it is answered.
 #[derive(Debug)]
 struct RunningAction {
     receiver: oneshot::Receiver<Result<String, ActionError>>,
