@@ -76,7 +76,7 @@ impl Replica {
                     zxid = %record.header.zxid,
                     expected = format_args!("{expected:#x}"),
                     actual = format_args!("{actual:#x}"),
-                    can_compare = self.peer.compares_digests(),
+                    leader_compares_digests = self.peer.compares_digests(),
                     "tree digest mismatch: this server's tree or the leader's has diverged; nothing is discarded \
                      unless a quorum agrees on which"
                 );

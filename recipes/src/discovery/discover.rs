@@ -91,7 +91,9 @@ impl<T: Send + Sync + 'static> ServiceResolver<T> {
                         inserted.insert(Arc::clone(&new.path));
                         changes.push(Ok(Change::Insert(Arc::clone(&new.path), service)));
                     }
-                    Err(error) => warn!(path = &*new.path, %error, "cannot create a service; leaving the instance out"),
+                    Err(error) => {
+                        warn!(path = &*new.path, %error, "cannot build a tower service for an instance; skipping it");
+                    }
                 }
             }
             stream::iter(changes)

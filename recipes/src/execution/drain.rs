@@ -48,7 +48,7 @@ pub(crate) async fn run_and_drain(
         consumer.cancel_running();
     }
     timeout(FLUSH_TIMEOUT, consumer.run()).await.unwrap_or_else(|_| {
-        warn!("no server confirmed the shutdown; unfinished jobs run again after the session ends");
+        warn!("shutdown timed out before all job outcomes were stored; unfinished jobs rerun after the session ends");
         Ok(())
     })
 }

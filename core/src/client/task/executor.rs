@@ -145,7 +145,9 @@ impl ClientThreads {
     fn background(&self) -> Option<&Handle> {
         let thread = self.background.get_or_init(|| {
             spawn_thread("menagerie-background", &self.parent, self.close_delays.clone())
-                .inspect_err(|error| tracing::warn!(%error, "cannot spawn the background thread; using the session's"))
+                .inspect_err(|error| {
+                    tracing::warn!(%error, "cannot start the client's background thread; using its session thread");
+                })
                 .ok()
         });
         thread.as_ref().map(|thread| &thread.runtime)

@@ -169,7 +169,10 @@ impl DiskWorker {
     fn restart_if_deadlocked(&self) -> Result<(), DiskThreadExit> {
         match &self.restart_requested {
             Some(restarts) if self.reclaimer.is_blocked_by_unapplied_log(&self.snapshotter) => {
-                tracing::warn!("the disk is full of transactions that are not applied yet; restarting to purge them");
+                tracing::warn!(
+                    "the disk filled up while syncing with the leader; restarting to apply the transaction log, so \
+                     that a snapshot can replace it (no data is lost)"
+                );
                 restarts.store(true, Ordering::Release);
                 Err(DiskThreadExit::RestartRequested)
             }

@@ -116,7 +116,7 @@ impl PeerDriver {
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
                 if let Err(error) = storage::set_copy_marker(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
-                    tracing::error!(%error, "cannot record where the tree came from; stopping the server");
+                    tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
                     return Err(LoopStopped);
                 }
             }
@@ -271,7 +271,12 @@ impl SnapshotStore for ReceivedSnapshots {
         }
         let lineage = self.shared.get().map_or(Lineage::Unknown, |shared| shared.lineage(received.tree()));
         if let Lineage::Conflict { path } = &lineage {
-            tracing::warn!(link, path, "the leader's snapshot contradicts a znode of this member");
+            tracing::warn!(
+                link,
+                path,
+                "the leader's snapshot conflicts with this member's committed data at this znode; their histories \
+                 have diverged"
+            );
             let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
         if let Some(slot) = self.waiting().get_mut(&link) {

@@ -368,7 +368,7 @@ impl FastLeaderElection {
                  their election port, or refuse this server (see their logs)"
             );
             if let Some(reason) = self.missing_votes() {
-                tracing::error!(%reason, "no safe quorum");
+                tracing::error!(%reason, "no safe quorum: members that may have lost data cannot vote");
             }
         }
     }
