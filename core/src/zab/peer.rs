@@ -18,7 +18,7 @@ use super::{
 };
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{DigestMessage, DigestVote, ServerState, VoteNotification, ZabPacket};
+use crate::wire::quorum::{DigestVote, ServerState, TreeDigestMessage, VoteNotification, ZabPacket};
 
 /// The initial and maximum backoff after a role ended before it served clients, in milliseconds. The backoff doubles
 /// after each consecutive failure.
@@ -488,7 +488,7 @@ impl ZabPeer {
         match &mut self.state {
             RoleState::Looking => {}
             RoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),
-            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, DigestMessage::Report(vote)),
+            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Report(vote)),
         }
     }
 
@@ -498,7 +498,7 @@ impl ZabPeer {
         match &mut self.state {
             RoleState::Looking => {}
             RoleState::Leading(leader) => leader.compare_digests_soon(&mut self.core),
-            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, DigestMessage::Mismatch),
+            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Mismatch),
         }
     }
 

@@ -12,11 +12,11 @@ const MAX_SAMPLE_AGE: Duration = Duration::from_mins(1);
 
 /// An estimate of the server's current time. Clones share the same sample.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ServerClock(Arc<Mutex<Option<ClockSample>>>);
+pub(crate) struct ServerClock(Arc<Mutex<Option<ServerTimeSample>>>);
 
 /// A server timestamp, and the local time at which it was received.
 #[derive(Debug, Clone, Copy)]
-struct ClockSample {
+struct ServerTimeSample {
     unix_ms: u64,
     at: Instant,
 }
@@ -36,7 +36,7 @@ impl ServerClock {
     /// milliseconds.
     pub(crate) fn record_sample(&self, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(ClockSample { unix_ms, at: Instant::now() });
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(ServerTimeSample { unix_ms, at: Instant::now() });
         unix_ms
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct TaskCluster {
 }
 
 /// A running master or worker.
-pub(crate) struct Process<E> {
+pub(crate) struct MasterOrWorker<E> {
     pub(crate) proxy: FaultProxy,
     pub(crate) session: Option<SessionCredentials>,
     pub(crate) run: JoinHandle<Result<(), Error>>,
@@ -46,23 +46,23 @@ impl TaskCluster {
         TaskCluster { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() }
     }
 
-    pub(crate) async fn master(&self, name: &str) -> TestResult<Process<MasterEvent>> {
+    pub(crate) async fn master(&self, name: &str) -> TestResult<MasterOrWorker<MasterEvent>> {
         self.master_with(|master| master.name(name)).await
     }
 
     pub(crate) async fn master_with(
         &self,
         configure: impl FnOnce(Master) -> Master,
-    ) -> TestResult<Process<MasterEvent>> {
+    ) -> TestResult<MasterOrWorker<MasterEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let master = configure(Master::new().on(&client).root(&self.root));
         let run = tokio::spawn(master.on_event(move |event| drop(sender.send(event))).run_until(when_sent(requested)));
         let starts = mpsc::unbounded_channel().1;
-        Ok(Process { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
+        Ok(MasterOrWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
     }
 
-    pub(crate) async fn worker(&self, name: &str) -> TestResult<Process<WorkerEvent>> {
+    pub(crate) async fn worker(&self, name: &str) -> TestResult<MasterOrWorker<WorkerEvent>> {
         self.worker_with(|worker| worker.name(name)).await
     }
 
@@ -74,7 +74,7 @@ impl TaskCluster {
     pub(crate) async fn worker_with(
         &self,
         configure: impl FnOnce(Worker) -> Worker,
-    ) -> TestResult<Process<WorkerEvent>> {
+    ) -> TestResult<MasterOrWorker<WorkerEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let (started, starts) = mpsc::unbounded_channel();
@@ -101,7 +101,7 @@ impl TaskCluster {
             });
         let worker = configure(worker).on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(worker.run_until(when_sent(requested)));
-        Ok(Process { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
+        Ok(MasterOrWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
     }
 
     /// Starts a worker that has only its own handlers.
@@ -156,7 +156,7 @@ impl TaskCluster {
     }
 }
 
-impl<E> Process<E> {
+impl<E> MasterOrWorker<E> {
     /// Discards events until `wanted` returns `Some`, and returns that value.
     pub(crate) async fn wait_for<T>(
         &mut self,
@@ -202,7 +202,7 @@ impl<E> Process<E> {
     }
 }
 
-impl Process<MasterEvent> {
+impl MasterOrWorker<MasterEvent> {
     /// Waits for the next election of this master, and returns its epoch.
     pub(crate) async fn elected(&mut self) -> TestResult<i32> {
         let wanted = |event| if let MasterEvent::Elected { epoch } = event { Some(epoch) } else { None };
@@ -225,7 +225,7 @@ impl Process<MasterEvent> {
     }
 }
 
-impl Process<WorkerEvent> {
+impl MasterOrWorker<WorkerEvent> {
     pub(crate) async fn registered(&mut self) -> TestResult {
         self.wait_for("the worker registers", |event| (event == WorkerEvent::Registered).then_some(())).await
     }

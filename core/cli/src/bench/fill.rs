@@ -12,7 +12,7 @@ use super::bench_root::{BenchRoot, CallPipeline};
 use super::interrupt::InterruptCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
-use super::process::ProcessSet;
+use super::process::MonitoredProcesses;
 use super::report::{BenchReport, MemoryBaseline, ServerCost};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
@@ -27,7 +27,7 @@ pub(super) async fn run(
     options: &BenchOptions,
     bench_root: &Arc<BenchRoot>,
     znodes: u64,
-    server: Option<&ProcessSet>,
+    server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
     let mut clients = Vec::new();

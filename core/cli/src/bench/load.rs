@@ -16,7 +16,7 @@ use super::bench_root::BenchRoot;
 use super::interrupt::InterruptCounter;
 use super::options::{BenchOptions, BenchWorkload};
 use super::pace::{RequestPacing, RequestScheduler};
-use super::process::ProcessSet;
+use super::process::MonitoredProcesses;
 use super::raw::RawSession;
 use super::report::{BenchReport, OpenLoopStats};
 use super::requests::{PendingBenchRequest, RequestGenerator};
@@ -37,7 +37,7 @@ pub(super) async fn run(
     options: &BenchOptions,
     client: &Client,
     bench_root: &BenchRoot,
-    server: Option<&ProcessSet>,
+    server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
     let workload = options.workload.unwrap_or(BenchWorkload::Get);

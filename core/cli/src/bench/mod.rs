@@ -25,7 +25,7 @@ use std::time::Duration;
 use bench_root::BenchRoot;
 use menagerie_core::client::{Client, Error};
 
-use process::ProcessSet;
+use process::MonitoredProcesses;
 
 pub use interrupt::InterruptCounter;
 pub use options::{BenchOptions, BenchWorkload, GetSetRatio};
@@ -143,7 +143,7 @@ async fn run_benchmark(
     options: &BenchOptions,
     client: &Client,
     bench_root: &Arc<BenchRoot>,
-    server: Option<&ProcessSet>,
+    server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
     if let Some(sessions) = options.sessions {

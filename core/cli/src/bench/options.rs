@@ -10,7 +10,7 @@ use menagerie_core::client::{CONNECT_VARIABLE, DEFAULT_HOSTS};
 use tokio::sync::Notify;
 
 use super::BenchError;
-use super::process::ProcessSet;
+use super::process::MonitoredProcesses;
 
 /// Session timeout of the benchmark's clients. If a server stalls for this long, the measurement is useless anyway.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -235,10 +235,11 @@ impl BenchOptions {
     }
 
     /// Rejects a connection count that exceeds the open-file limit of this process or of the server.
-    pub(super) fn check_open_files(&self, server: Option<&ProcessSet>) -> Result<(), BenchError> {
+    pub(super) fn check_open_files(&self, server: Option<&MonitoredProcesses>) -> Result<(), BenchError> {
         let connections = u64::from(self.sessions.unwrap_or(self.connections));
-        for (process, name) in [(Some(&ProcessSet::current()), "this process"), (server, "the server's process")] {
-            let Some(limit) = process.and_then(ProcessSet::open_files_limit) else { continue };
+        let current = MonitoredProcesses::current();
+        for (process, name) in [(Some(&current), "this process"), (server, "the server's process")] {
+            let Some(limit) = process.and_then(MonitoredProcesses::open_files_limit) else { continue };
             if connections + RESERVED_FDS > limit {
                 let enough = connections + RESERVED_FDS;
                 let text = format!("cannot open {connections} connections: {name} is limited to {limit} open files");
@@ -249,12 +250,12 @@ impl BenchOptions {
     }
 
     /// Returns the processes named by `--server-pid`. Fails if one of them does not exist.
-    pub(super) fn server_processes(&self) -> Result<Option<ProcessSet>, BenchError> {
+    pub(super) fn server_processes(&self) -> Result<Option<MonitoredProcesses>, BenchError> {
         for pid in &self.server_pid {
-            ProcessSet::new(vec![*pid])
+            MonitoredProcesses::new(vec![*pid])
                 .usage()
                 .map_err(|error| BenchError::Usage(format!("--server-pid {pid}: cannot read /proc/{pid}: {error}")))?;
         }
-        Ok((!self.server_pid.is_empty()).then(|| ProcessSet::new(self.server_pid.clone())))
+        Ok((!self.server_pid.is_empty()).then(|| MonitoredProcesses::new(self.server_pid.clone())))
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// A set of local processes, such as the members of the ensemble under test.
 #[derive(Debug, Clone)]
-pub(super) struct ProcessSet {
+pub(super) struct MonitoredProcesses {
     pids: Vec<u32>,
 }
 
@@ -31,7 +31,7 @@ pub(super) type ThreadCpuTimes = BTreeMap<String, Duration>;
 /// The unit of CPU time in `/proc/<pid>/stat` (`USER_HZ`), which is 1/100 s.
 const TICK: Duration = Duration::from_millis(10);
 
-impl ProcessSet {
+impl MonitoredProcesses {
     pub(super) fn new(pids: Vec<u32>) -> Self {
         Self { pids }
     }
@@ -147,10 +147,10 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn reads_usage_of_the_current_process() {
-        let this = ProcessSet::current().usage().unwrap();
+        let this = MonitoredProcesses::current().usage().unwrap();
         assert!(this.rss_kib > 100);
         assert!(this.threads.values().any(|cpu| !cpu.is_zero()), "{:?}", this.threads);
-        let twice = ProcessSet::new(vec![std::process::id(); 2]).usage().unwrap();
+        let twice = MonitoredProcesses::new(vec![std::process::id(); 2]).usage().unwrap();
         assert!(twice.peak_rss_kib >= 2 * this.peak_rss_kib);
     }
 }

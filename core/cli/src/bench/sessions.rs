@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::load::histogram;
 use super::options::BenchOptions;
-use super::process::ProcessSet;
+use super::process::MonitoredProcesses;
 use super::report::{BenchReport, MemoryBaseline, ServerCost};
 use super::{BenchError, CLEANUP_STALL_TIMEOUT, MEMORY_SETTLE_TIME, connect};
 
@@ -20,7 +20,7 @@ const MAX_CONCURRENCY: usize = 64;
 pub(super) async fn run(
     options: &BenchOptions,
     sessions: u32,
-    server: Option<&ProcessSet>,
+    server: Option<&MonitoredProcesses>,
 ) -> Result<BenchReport, BenchError> {
     let before = server.and_then(|server| server.usage().ok());
     let rss_before_kib = before.as_ref().map(|usage| usage.rss_kib);

@@ -16,7 +16,7 @@ use super::bench_root::BenchRoot;
 use super::interrupt::InterruptCounter;
 use super::load::{count_error, histogram};
 use super::options::BenchOptions;
-use super::process::ProcessSet;
+use super::process::MonitoredProcesses;
 use super::report::BenchReport;
 use super::window::{MeasurementStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
@@ -34,7 +34,7 @@ pub(super) async fn run(
     options: &BenchOptions,
     client: &Client,
     bench_root: &BenchRoot,
-    server: Option<&ProcessSet>,
+    server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);

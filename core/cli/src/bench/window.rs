@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::interrupt::InterruptCounter;
 use super::options::BenchOptions;
-use super::process::{ProcessSet, ResourceUsage};
+use super::process::{MonitoredProcesses, ResourceUsage};
 use super::report::ServerCost;
 
 /// Interval between progress updates.
@@ -70,7 +70,7 @@ impl MeasurementController {
         window: &MeasurementWindow,
         options: &BenchOptions,
         ops: &AtomicU64,
-        server: Option<&ProcessSet>,
+        server: Option<&MonitoredProcesses>,
         interrupt: &mut InterruptCounter,
     ) -> Option<MeasurementStats> {
         tokio::select! {
@@ -124,6 +124,6 @@ async fn report_progress(until: Instant, ops: &AtomicU64) {
 }
 
 /// Samples the server's resource use. Returns `None` if the server has exited; the report's error counts show that.
-fn usage(server: Option<&ProcessSet>) -> Option<ResourceUsage> {
+fn usage(server: Option<&MonitoredProcesses>) -> Option<ResourceUsage> {
     server.and_then(|server| server.usage().ok())
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use subtle::ConstantTimeEq;
 
 use super::SaslService;
-use super::digest::{DigestInput, NONCE_COUNT};
+use super::digest::{DigestMd5Input, NONCE_COUNT};
 use super::directives::{DigestDirectives, quoted};
 use crate::wire::Secret;
 
@@ -72,7 +72,7 @@ impl DigestLogin {
             return Err(BadChallenge);
         }
         let realm = directives.get("realm").unwrap_or_default();
-        let digest = DigestInput {
+        let digest = DigestMd5Input {
             user: &self.user,
             realm,
             password: &self.password,

@@ -7,7 +7,7 @@ use md5::{Digest, Md5};
 
 /// The inputs of a DIGEST-MD5 response value, apart from the method.
 #[derive(Clone, Copy)]
-pub(super) struct DigestInput<'a> {
+pub(super) struct DigestMd5Input<'a> {
     pub(super) user: &'a str,
     pub(super) realm: &'a str,
     pub(super) password: &'a [u8],
@@ -21,7 +21,7 @@ pub(super) struct DigestInput<'a> {
 /// The `nc` directive. Always 1, because a nonce is never reused.
 pub(super) const NONCE_COUNT: &str = "00000001";
 
-impl DigestInput<'_> {
+impl DigestMd5Input<'_> {
     /// Computes the client's `response` value.
     pub(super) fn client_response(&self) -> String {
         self.with_method("AUTHENTICATE")
@@ -73,7 +73,7 @@ mod tests {
     /// Uses the example in RFC 2831, section 4.
     #[test]
     fn responses_match_the_rfc_example() {
-        let digest = DigestInput {
+        let digest = DigestMd5Input {
             user: "chris",
             realm: "elwood.innosoft.com",
             password: b"secret",

@@ -6,7 +6,7 @@ use std::fmt;
 use subtle::ConstantTimeEq;
 
 use super::SaslService;
-use super::digest::{DigestInput, NONCE_COUNT};
+use super::digest::{DigestMd5Input, NONCE_COUNT};
 use super::directives::{DigestDirectives, quoted};
 use crate::wire::Secret;
 
@@ -106,7 +106,7 @@ impl DigestChallenge {
         let uri = required("digest-uri", "no digest-uri")?;
         self.check(&directives, uri)?;
         let password = users.0.get(user);
-        let digest = DigestInput {
+        let digest = DigestMd5Input {
             user,
             realm: directives.get("realm").unwrap_or_default(),
             password: password.map_or(b"", |password| password),
@@ -192,7 +192,7 @@ mod tests {
     /// A client that requests another identity through `authzid` is still authenticated as itself.
     #[test]
     fn authzid_does_not_change_the_identity() {
-        let digest = DigestInput {
+        let digest = DigestMd5Input {
             user: "bob",
             realm: SaslService::Clients.realm(),
             password: b"secret",

@@ -12,7 +12,7 @@ use crate::zab::RecoveredZabState;
 pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The disk thread's record of how much of the log is committed.
-pub(crate) struct CommitRecorder {
+pub(crate) struct CommittedZxidRecorder {
     snapshot_dir: PathBuf,
     recorded: Zxid,
     next_write: Instant,
@@ -22,7 +22,7 @@ pub(crate) struct CommitRecorder {
     pub(super) has_history: bool,
 }
 
-impl CommitRecorder {
+impl CommittedZxidRecorder {
     /// Reads the file, and marks the recovered log of `member` as committed up to the recorded zxid. `last` is the last
     /// recovered zxid. Blocks on file I/O.
     pub(super) fn recover(
@@ -36,7 +36,7 @@ impl CommitRecorder {
             member.log.assume_committed(recorded);
         }
         let (snapshot_dir, next_write) = (snapshot_dir.to_owned(), Instant::now());
-        Ok(CommitRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
+        Ok(CommittedZxidRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
     }
 
     /// Returns whether the file may be updated again.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::commits::CommitRecorder;
+use super::commits::CommittedZxidRecorder;
 use super::group_commit::{CommitDelay, GroupCommit};
 use super::queue::{DiskOperation, DiskQueue, DiskTask, LogBatch};
 use super::reclaim::SpaceReclaimer;
@@ -49,7 +49,7 @@ pub(crate) struct DiskWorker {
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceMonitor,
     pub(crate) reclaimer: SpaceReclaimer,
-    pub(crate) commits: CommitRecorder,
+    pub(crate) commits: CommittedZxidRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,

@@ -28,14 +28,14 @@ pub struct SnapshotCursor {
     used_placeholder_acl: bool,
     passwords: SessionPasswords,
     /// The nodes still to visit, with one entry per tree level.
-    stack: Vec<PendingChildren>,
+    stack: Vec<UnvisitedChildren>,
     /// The path of the most recently visited node.
     path: String,
 }
 
 /// The unvisited children of one node.
 #[derive(Debug)]
-struct PendingChildren {
+struct UnvisitedChildren {
     remaining: std::vec::IntoIter<u32>,
     /// Length of the parent's path, in bytes.
     parent_path_len: usize,
@@ -73,7 +73,7 @@ impl SnapshotCursor {
             first_new_acl: tree.acls.next_number(),
             used_placeholder_acl: false,
             passwords: tree.passwords.clone(),
-            stack: vec![PendingChildren { remaining: vec![ROOT].into_iter(), parent_path_len: 0 }],
+            stack: vec![UnvisitedChildren { remaining: vec![ROOT].into_iter(), parent_path_len: 0 }],
             path: String::new(),
         }
     }
@@ -133,7 +133,7 @@ impl SnapshotCursor {
                 self.path.push_str(tree.arena.name(node));
             }
             if !node.children().is_empty() {
-                self.stack.push(PendingChildren {
+                self.stack.push(UnvisitedChildren {
                     remaining: node.children().to_vec().into_iter(),
                     parent_path_len: self.path.len(),
                 });

@@ -2,7 +2,7 @@
 //!
 //! A learner offers the extension with a flag in the protocol version of FOLLOWERINFO or OBSERVERINFO, and the leader
 //! accepts it with the same flag in LEADERINFO. ZooKeeper only checks that the version is at least
-//! [`super::PROTOCOL_VERSION`], and never receives a [`DigestMessage`].
+//! [`super::PROTOCOL_VERSION`], and never receives a [`TreeDigestMessage`].
 
 use bytes::BytesMut;
 
@@ -22,7 +22,7 @@ pub mod version_flags {
 
 /// The payload of a DIGEST packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DigestMessage {
+pub enum TreeDigestMessage {
     /// Leader to learner: asks for the tree's digest at the packet's zxid. Directly follows the commit of that zxid.
     Request,
     /// Learner to leader: the answer to a request.
@@ -68,42 +68,42 @@ const REPORT: i32 = 1;
 const VERDICT: i32 = 2;
 const MISMATCH: i32 = 3;
 
-impl Encode for DigestMessage {
+impl Encode for TreeDigestMessage {
     fn encode(&self, out: &mut BytesMut) {
         match *self {
-            DigestMessage::Request => out.put_int(REQUEST),
-            DigestMessage::Report(DigestVote { digest, is_copy }) => {
+            TreeDigestMessage::Request => out.put_int(REQUEST),
+            TreeDigestMessage::Report(DigestVote { digest, is_copy }) => {
                 out.put_int(REPORT);
                 out.put_bool(digest.is_some());
                 out.put_long(digest.unwrap_or(0).cast_signed());
                 out.put_bool(is_copy);
             }
-            DigestMessage::Verdict(verdict) => {
+            TreeDigestMessage::Verdict(verdict) => {
                 out.put_int(VERDICT);
                 out.put_int(verdict as i32);
             }
-            DigestMessage::Mismatch => out.put_int(MISMATCH),
+            TreeDigestMessage::Mismatch => out.put_int(MISMATCH),
         }
     }
 }
 
-impl Decode for DigestMessage {
+impl Decode for TreeDigestMessage {
     fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
         let unknown = |field, value| DecodeError::BadValue { field, value: i64::from(value) };
         match reader.int()? {
-            REQUEST => Ok(DigestMessage::Request),
+            REQUEST => Ok(TreeDigestMessage::Request),
             REPORT => {
                 let digest = reader.bool()?.then_some(reader.long()?.cast_unsigned());
-                Ok(DigestMessage::Report(DigestVote { digest, is_copy: reader.bool()? }))
+                Ok(TreeDigestMessage::Report(DigestVote { digest, is_copy: reader.bool()? }))
             }
             VERDICT => {
                 let code = reader.int()?;
                 let mut verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].into_iter();
                 let verdict = verdicts.find(|verdict| *verdict as i32 == code);
-                verdict.map(DigestMessage::Verdict).ok_or(unknown("digest verdict", code))
+                verdict.map(TreeDigestMessage::Verdict).ok_or(unknown("digest verdict", code))
             }
-            MISMATCH => Ok(DigestMessage::Mismatch),
+            MISMATCH => Ok(TreeDigestMessage::Mismatch),
             other => Err(unknown("digest message type", other)),
         }
     }
@@ -117,11 +117,12 @@ mod tests {
     fn messages_survive_encoding() {
         use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
         let votes = [(None, false), (Some(0), true), (Some(u64::MAX), false)];
-        let reports = votes.map(|(digest, is_copy)| DigestMessage::Report(DigestVote { digest, is_copy }));
-        let verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].map(DigestMessage::Verdict);
-        for message in [DigestMessage::Request, DigestMessage::Mismatch].into_iter().chain(reports).chain(verdicts) {
-            assert_eq!(DigestMessage::from_bytes(&message.to_bytes()), Ok(message));
+        let reports = votes.map(|(digest, is_copy)| TreeDigestMessage::Report(DigestVote { digest, is_copy }));
+        let verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].map(TreeDigestMessage::Verdict);
+        let unit_variants = [TreeDigestMessage::Request, TreeDigestMessage::Mismatch];
+        for message in unit_variants.into_iter().chain(reports).chain(verdicts) {
+            assert_eq!(TreeDigestMessage::from_bytes(&message.to_bytes()), Ok(message));
         }
-        assert!(DigestMessage::from_bytes(&4.to_bytes()).is_err());
+        assert!(TreeDigestMessage::from_bytes(&4.to_bytes()).is_err());
     }
 }

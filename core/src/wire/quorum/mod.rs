@@ -12,7 +12,7 @@ mod stream;
 mod tests;
 
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
-pub use digest::{DigestMessage, DigestVerdict, DigestVote, version_flags};
+pub use digest::{DigestVerdict, DigestVote, TreeDigestMessage, version_flags};
 pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
 pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
 pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::digest::DigestMessage;
+use super::digest::TreeDigestMessage;
 use crate::wire::{Id, Zxid};
 
 records! {
@@ -232,6 +232,6 @@ pub enum ZabPacket {
         /// The zxid at which the trees are compared.
         zxid: Zxid,
         /// The step of the comparison.
-        message: DigestMessage,
+        message: TreeDigestMessage,
     },
 }

@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::digest::DigestMessage;
+use super::digest::TreeDigestMessage;
 use super::packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{Zxid, frame};
@@ -174,7 +174,7 @@ impl TryFrom<QuorumPacket> for ZabPacket {
             kind::INFORM_AND_ACTIVATE => {
                 ZabPacket::InformAndActivate { zxid, designated_leader: reader.long()?, payload: reader.rest() }
             }
-            kind::DIGEST => ZabPacket::Digest { zxid, message: DigestMessage::decode(&mut reader)? },
+            kind::DIGEST => ZabPacket::Digest { zxid, message: TreeDigestMessage::decode(&mut reader)? },
             unknown => return Err(DecodeError::BadValue { field: "quorum packet type", value: i64::from(unknown) }),
         })
     }

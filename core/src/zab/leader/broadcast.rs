@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage, ReadRequest};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestMessage, PROBE_SESSION, ZabPacket};
+use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
 
@@ -73,11 +73,11 @@ impl Leader {
                 core.emit(ZabOutput::RevalidateSession { link, session, timeout_ms });
                 Ok(())
             }
-            ZabPacket::Digest { zxid, message: DigestMessage::Report(vote) } => {
+            ZabPacket::Digest { zxid, message: TreeDigestMessage::Report(vote) } => {
                 self.on_digest_vote(core, Some(link), zxid, vote);
                 Ok(())
             }
-            ZabPacket::Digest { message: DigestMessage::Mismatch, .. } => {
+            ZabPacket::Digest { message: TreeDigestMessage::Mismatch, .. } => {
                 self.compare_digests_soon(core);
                 Ok(())
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestMessage, DigestVerdict, DigestVote, ZabPacket};
+use crate::wire::quorum::{DigestVerdict, DigestVote, TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{LinkId, ServerId, ZabOutput};
@@ -121,7 +121,8 @@ impl Leader {
             match link {
                 None => core.on_digest_verdict(round.zxid, verdict),
                 Some(link) if self.learners.contains_key(&link) => {
-                    core.send(link, ZabPacket::Digest { zxid: round.zxid, message: DigestMessage::Verdict(verdict) });
+                    let message = TreeDigestMessage::Verdict(verdict);
+                    core.send(link, ZabPacket::Digest { zxid: round.zxid, message });
                 }
                 Some(_) => {}
             }

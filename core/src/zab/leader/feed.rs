@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestMessage, ZabPacket};
+use crate::wire::quorum::{TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::LogEntry;
 use crate::zab::{LinkId, ServerId, ZabOutput};
@@ -252,7 +252,7 @@ impl LearnerHandler {
     fn send_due_replies(&mut self, core: &mut PeerCore, link: LinkId) {
         let last_commit_sent = self.feed.last_commit_sent;
         if let Some(zxid) = self.feed.digest_request.take_if(|zxid| *zxid <= last_commit_sent) {
-            core.send(link, ZabPacket::Digest { zxid, message: DigestMessage::Request });
+            core.send(link, ZabPacket::Digest { zxid, message: TreeDigestMessage::Request });
         }
         while let Some((_, packet)) = self.feed.deferred_replies.pop_front_if(|(after, _)| *after <= last_commit_sent) {
             core.send(link, packet);

@@ -3,7 +3,7 @@
 
 use super::Learner;
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestMessage, DigestVerdict, PROBE_SESSION, ZabPacket};
+use crate::wire::quorum::{DigestVerdict, PROBE_SESSION, TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
@@ -32,16 +32,16 @@ impl Learner {
         Ok(())
     }
 
-    fn on_digest_message(&self, core: &mut PeerCore, zxid: Zxid, message: DigestMessage) {
+    fn on_digest_message(&self, core: &mut PeerCore, zxid: Zxid, message: TreeDigestMessage) {
         match message {
-            DigestMessage::Request => core.emit(ZabOutput::DigestRequested { zxid }),
-            DigestMessage::Verdict(verdict) => {
+            TreeDigestMessage::Request => core.emit(ZabOutput::DigestRequested { zxid }),
+            TreeDigestMessage::Verdict(verdict) => {
                 if verdict != DigestVerdict::NotCompared {
                     core.tree.set_disputed(self.leader, verdict == DigestVerdict::Disputed);
                 }
                 core.on_digest_verdict(zxid, verdict);
             }
-            DigestMessage::Report(_) | DigestMessage::Mismatch => {}
+            TreeDigestMessage::Report(_) | TreeDigestMessage::Mismatch => {}
         }
     }
 

@@ -12,7 +12,7 @@ use super::election::ElectionVote;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{DigestMessage, ForwardedRequest, PROBE_SESSION, ZabPacket};
+use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, TreeDigestMessage, ZabPacket};
 
 /// The initial and maximum delay before reconnecting to the leader, in milliseconds. The delay doubles after each
 /// attempt.
@@ -375,7 +375,7 @@ impl Learner {
         self.send_to_leader(core, ZabPacket::Revalidate { session, timeout_ms });
     }
 
-    pub(super) fn send_digest(&self, core: &mut PeerCore, zxid: Zxid, message: DigestMessage) {
+    pub(super) fn send_digest(&self, core: &mut PeerCore, zxid: Zxid, message: TreeDigestMessage) {
         if self.compares_digests {
             self.send_to_leader(core, ZabPacket::Digest { zxid, message });
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use menagerie_core::replica::TreeStatus;
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::wire::quorum::{DigestMessage, DigestVerdict, ZabPacket};
+use menagerie_core::wire::quorum::{DigestVerdict, TreeDigestMessage, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_core::zab::{LinkId, QuorumVerifier, ZabRole};
 
@@ -135,11 +135,11 @@ impl ServiceWorld {
                 self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::UpToDate)));
             }
             (Some(bug), ZabPacket::Digest { message, .. }) => match (bug, message) {
-                (ServiceBug::CopyCounted, DigestMessage::Report(vote)) => vote.is_copy = false,
-                (ServiceBug::FollowerAlwaysWrong, DigestMessage::Verdict(verdict @ DigestVerdict::Disputed)) => {
+                (ServiceBug::CopyCounted, TreeDigestMessage::Report(vote)) => vote.is_copy = false,
+                (ServiceBug::FollowerAlwaysWrong, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Disputed)) => {
                     *verdict = DigestVerdict::Outvoted;
                 }
-                (ServiceBug::VerdictIgnored, DigestMessage::Verdict(verdict @ DigestVerdict::Outvoted)) => {
+                (ServiceBug::VerdictIgnored, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Outvoted)) => {
                     *verdict = DigestVerdict::Unopposed;
                 }
                 _ => {}

@@ -64,7 +64,7 @@ struct SamplingSettings {
 #[derive(Debug, Default)]
 pub(crate) struct SampleBuffer {
     pub(crate) messages: Vec<MessageSample>,
-    pub(crate) triggers: Vec<TriggerSample>,
+    pub(crate) triggers: Vec<WatchTriggerSample>,
     pub(crate) slowest: Option<SlowSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
     taken: [(usize, u64); CLASSES],
@@ -83,7 +83,7 @@ pub(crate) struct MessageSample {
 
 /// A sampled change that fired watches on this member.
 #[derive(Debug)]
-pub(crate) struct TriggerSample {
+pub(crate) struct WatchTriggerSample {
     /// The session that made the change. It may be connected to another member.
     pub(crate) session: i64,
     pub(crate) path: TrackedPath,
@@ -155,7 +155,7 @@ impl ActivityTracker {
         if let Some(weight) = self.draw(TrafficClass::Trigger, watchers / 2, fastrand::u32(..)) {
             let path = TrackedPath::new(path.as_bytes());
             if let Some(mut buffer) = self.admit(TrafficClass::Trigger) {
-                buffer.triggers.push(TriggerSample { session, path, weight: weight * watchers as u64 });
+                buffer.triggers.push(WatchTriggerSample { session, path, weight: weight * watchers as u64 });
             }
         }
     }
