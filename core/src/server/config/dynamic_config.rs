@@ -228,4 +228,38 @@ mod tests {
             assert_eq!((read.client_address, read.tls.client_address), (None, "0.0.0.0:2281".parse().ok()), "{list}");
         }
     }
+
+    /// Regression test: the line after a removed line that ended in a backslash and a space was removed too.
+    #[test]
+    fn rewrite_keeps_the_line_after_an_escaped_space() {
+        let keys = keys_after_rewrite("server.1=a:1:2\\ \ntickTime=2000\n");
+        assert_eq!(keys, ["tickTime", "dynamicConfigFile"]);
+    }
+
+    /// Regression test: a lone carriage return ended a line only for the parser, so the wrong lines were removed.
+    #[test]
+    fn rewrite_accepts_every_line_terminator() {
+        for end in ["\n", "\r\n", "\r"] {
+            let old = format!("tickTime=2000{end}server.1=a:1:2\\{end}  :participant{end}initLimit=10\nsyncLimit=5\n");
+            assert_eq!(
+                keys_after_rewrite(&old),
+                ["tickTime", "initLimit", "syncLimit", "dynamicConfigFile"],
+                "{end:?}"
+            );
+        }
+    }
+
+    /// Regression test: if the last line ended in a backslash, `dynamicConfigFile` became part of its value.
+    #[test]
+    fn rewrite_does_not_continue_the_last_line() {
+        for end in ["", "\n", "\r\n", "\r"] {
+            let old = format!("server.1=a:1:2\ntickTime=2000\\{end}");
+            assert_eq!(keys_after_rewrite(&old), ["tickTime", "dynamicConfigFile"], "{end:?}");
+        }
+    }
+
+    fn keys_after_rewrite(old: &str) -> Vec<String> {
+        let (new, _) = rewrite(old.as_bytes(), Path::new("/zoo.cfg.dynamic.1"), false).unwrap();
+        properties::parse(&new).unwrap().into_iter().map(|property| property.key).collect()
+    }
 }
