@@ -98,7 +98,9 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
     let removed_lines: BTreeSet<usize> = properties.iter().filter(|p| is_removed(&p.key)).map(|p| p.line).collect();
     let previous_file = properties.iter().rfind(|p| p.key == "dynamicConfigFile").map(|p| PathBuf::from(&p.value));
     let (mut new, mut is_continuation) = (Vec::with_capacity(old.len()), false);
-    for (index, line) in old.split_inclusive(|byte| *byte == b'\n').enumerate() {
+    // Number the lines in the same way as `properties::parse`, which ends a line at `\n`, `\r` or `\r\n`.
+    let lines = old.chunk_by(|&byte, &next| !matches!(byte, b'\n' | b'\r') || (byte, next) == (b'\r', b'\n'));
+    for (index, line) in lines.enumerate() {
         if is_continuation || removed_lines.contains(&(index + 1)) {
             is_continuation = ends_in_continuation(line);
         } else {
@@ -106,6 +108,10 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
         }
     }
     if new.last().is_some_and(|byte| *byte != b'\n') {
+        new.push(b'\n');
+    }
+    if ends_in_continuation(&new) {
+        // Without an empty line, the appended key would become part of the last value.
         new.push(b'\n');
     }
     let name = dynamic.to_str().filter(|name| !name.contains(['\\', '\n', '\r'])).ok_or_else(|| {
@@ -141,10 +147,11 @@ fn keep_client_addresses(
     Ok(())
 }
 
-/// Returns whether `line` ends with an odd number of backslashes, which continues it on the next line.
-/// Unlike `properties::parse`, this ignores whitespace after the backslashes.
-fn ends_in_continuation(line: &[u8]) -> bool {
-    let text = line.trim_ascii_end();
+/// Returns whether the last line of `text` ends with an odd number of backslashes, which continues it on the next line.
+/// As in `properties::parse`, only the line terminator may follow the backslashes.
+fn ends_in_continuation(text: &[u8]) -> bool {
+    let text = text.strip_suffix(b"\n").unwrap_or(text);
+    let text = text.strip_suffix(b"\r").unwrap_or(text);
     text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }
 
