@@ -3,9 +3,13 @@
 
 use std::time::Duration;
 
+use crate::log_capture::LogCapture;
+use crate::subscriber::set_subscriber;
 use crate::support::task_cluster::{TaskCluster, completed, failure};
-use crate::support::{ProxyFault, TestResult, eventually, soon, wait_for_fault, wait_for_requests};
-use menagerie_core::client::{CreateOptions, Version};
+use crate::support::{
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, wait_for_fault, wait_for_requests,
+};
+use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskStatus, WorkerEvent};
@@ -388,6 +392,48 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
     assert_eq!(completed(&tasks.attach_raw(handle.name()).await?).await?.output, "5");
     assert!(tasks.list().await?.is_empty());
     Ok(())
+}
+
+/// Regression test: a finished task remained without a warning if the request to delete it was too large.
+#[tokio::test]
+async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let mut cluster = TaskCluster::start().await?;
+    cluster.root.push_str(&"x".repeat(500));
+    let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    // Each read has one path and fits. The delete has two.
+    let client = client_with_request_limit(&cluster, 2 * cluster.root.len()).await?;
+    let handle = cluster.tasks_on(&client).attach_raw(name).await?;
+    assert_eq!(completed(&handle).await?.output, "5");
+    assert_eq!(cluster.children("tasks").await?, [handle.name()]);
+    let logged = lines.take();
+    assert!(logged.iter().any(|line| line.contains("too large") && line.contains(handle.name())), "{logged:?}");
+    Ok(())
+}
+
+/// Regression test: every sweep stopped without a warning at an expired znode whose delete request was too large.
+#[tokio::test]
+async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let cluster = TaskCluster::start().await?;
+    let path = cluster.path(&format!("dead/{}", "x".repeat(4000)));
+    // The read of this znode fits. The delete does not, because its multi has three more operations.
+    let client = client_with_request_limit(&cluster, path.len() + 64).await?;
+    let mut master = cluster.master_with(|master| master.on(&client).dead_letter_ttl(Duration::from_millis(1))).await?;
+    master.elected().await?;
+    cluster.service.create_znode(&path).await?;
+    let is_warning = |line: &String| line.contains("request to delete an expired znode is too large");
+    eventually("the master logs a warning", async || Ok(lines.take()), |logged| logged.iter().any(is_warning)).await?;
+    Ok(())
+}
+
+/// Connects a client that runs on the test's thread, so that the test can capture its log events.
+async fn client_with_request_limit(cluster: &TaskCluster, bytes: usize) -> TestResult<Client> {
+    let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    Ok(builder.dedicated_thread(false).max_request_bytes(bytes).connect().await?)
 }
 
 /// Regression test: the result was lost if the future was dropped, as in a `select!` or timeout, after reading the
