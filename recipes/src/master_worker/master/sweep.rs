@@ -67,7 +67,11 @@ async fn sweep(term: &Term, directory: &str, ttl: Duration) -> Result<(), Error>
             BatchOutcome::Retry => {}
             BatchOutcome::PrefixRejected { error, .. } | BatchOutcome::Rejected { error, .. } => return Err(error),
             // The next sweep finds the znodes that remain.
-            BatchOutcome::Unknown(_) | BatchOutcome::TooLarge(_) => break,
+            BatchOutcome::Unknown(_) => break,
+            BatchOutcome::TooLarge(limit) => {
+                warn!(directory, limit, "request to delete an expired znode is too large; retrying later");
+                break;
+            }
         }
     }
     Ok(())

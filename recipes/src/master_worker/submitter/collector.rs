@@ -74,7 +74,11 @@ async fn delete_batch(
     match receipts.commit(writer, client, Vec::new(), &batch).await? {
         BatchOutcome::Committed(_) => drop(queue.drain(..count)),
         BatchOutcome::Retry | BatchOutcome::PrefixRejected { .. } => {}
-        BatchOutcome::TooLarge(_) => drop(queue.pop_front()),
+        BatchOutcome::TooLarge(limit) => {
+            if let Some((_, DeleteRequest { task, .. })) = &queue.pop_front() {
+                warn!(task, limit, "request to delete a finished task is too large; the task remains until it expires");
+            }
+        }
         BatchOutcome::Rejected { item, error, .. } => {
             // `NONODE` means that another handle or the master has deleted the task.
             if let Some((_, request)) = queue.remove(item).filter(|_| !error.is_no_node()) {
