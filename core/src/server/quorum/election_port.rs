@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ impl ElectionPortHandle {
     }
 
     /// Handles an incoming connection: reads the greeting, then authenticates and authorizes the peer.
-    pub(super) fn accepted(&self, mut stream: PeerStream, slot: ConnectionSlot) {
+    pub(super) fn accepted(&self, mut stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot) {
         let elections = self.clone();
         self.shared.spawn_evictable(slot.eviction(), async move {
             let _slot = slot;
@@ -126,10 +127,15 @@ impl ElectionPortHandle {
                 match tokio::time::timeout(timeout, election_connection::greeting(&mut stream)).await {
                     Ok(Ok(received)) => received,
                     Ok(Err(error)) => {
-                        return tracing::warn!(%error, "cannot read the peer's greeting; closing election connection");
+                        return tracing::warn!(
+                            %remote,
+                            %error,
+                            "cannot read the peer's greeting; closing election connection"
+                        );
                     }
                     Err(_) => {
                         return tracing::warn!(
+                            %remote,
                             "timed out waiting for the peer's greeting; closing election connection"
                         );
                     }
@@ -146,7 +152,7 @@ impl ElectionPortHandle {
                     .await
             {
                 let peer = greeting.server_id;
-                return tracing::warn!(peer, %error, "authentication failed; closing election connection");
+                return tracing::warn!(peer, %remote, %error, "authentication failed; closing election connection");
             }
             let credentials = PeerCredentials::of(&stream);
             if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {

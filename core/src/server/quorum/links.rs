@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -100,9 +101,9 @@ impl QuorumLinks {
     }
 
     /// Handles an incoming connection, authenticating the peer if configured.
-    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, slot: ConnectionSlot) {
+    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot) {
         if self.table().len() >= MAX_LINKS {
-            tracing::warn!("too many connections on the quorum port; closing the new connection");
+            tracing::warn!(%remote, "too many connections on the quorum port; closing the new connection");
             return;
         }
         let accepted = |link| ZabInput::Accepted { link };
@@ -116,7 +117,7 @@ impl QuorumLinks {
             let failed_logins = &links.shared.failed_logins;
             match auth.authenticate_incoming(&mut stream, &mut input, timeout, &hosts, failed_logins).await {
                 Ok(()) => links.open(stream, input, Some(slot), accepted),
-                Err(error) => tracing::warn!(%error, "authentication failed; closing quorum connection"),
+                Err(error) => tracing::warn!(%remote, %error, "authentication failed; closing quorum connection"),
             }
         });
     }

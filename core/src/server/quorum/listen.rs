@@ -134,9 +134,9 @@ impl PeerListeners {
 
     fn accept(&self, port: PeerPortKind, listener: TcpListener, closed: CancellationToken) {
         let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
-        let on_accepted = move |stream: PeerStream, slot: ConnectionSlot| match port {
-            PeerPortKind::Election => elections.accepted(stream, slot),
-            PeerPortKind::Quorum => links.accepted(stream, slot),
+        let on_accepted = move |stream: PeerStream, remote: SocketAddr, slot: ConnectionSlot| match port {
+            PeerPortKind::Election => elections.accepted(stream, remote, slot),
+            PeerPortKind::Quorum => links.accepted(stream, remote, slot),
         };
         let slots = Arc::clone(match port {
             PeerPortKind::Election => &self.election_slots,
@@ -157,7 +157,7 @@ impl PeerListeners {
                         #[cfg(target_os = "linux")]
                         let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
                         if shared.security.is_plain() {
-                            on_accepted(PeerStream::Left(stream), slot);
+                            on_accepted(PeerStream::Left(stream), remote, slot);
                         } else {
                             open(&shared, port, stream, remote, slot, on_accepted.clone());
                         }
@@ -180,7 +180,7 @@ fn open(
     stream: TcpStream,
     remote: SocketAddr,
     slot: ConnectionSlot,
-    on_accepted: impl FnOnce(PeerStream, ConnectionSlot) + Send + 'static,
+    on_accepted: impl FnOnce(PeerStream, SocketAddr, ConnectionSlot) + Send + 'static,
 ) {
     let this = Arc::clone(shared);
     shared.spawn_evictable(slot.eviction(), async move {
@@ -188,7 +188,7 @@ fn open(
         let opened =
             tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, remote, &hosts)).await;
         match opened {
-            Ok(Ok(stream)) => on_accepted(stream, slot),
+            Ok(Ok(stream)) => on_accepted(stream, remote, slot),
             Ok(Err(error)) => {
                 tracing::warn!(
                     %remote,
