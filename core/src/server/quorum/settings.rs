@@ -60,8 +60,9 @@ impl TransportSettings {
         if self.tls.quorum && !verifies_certificates && self.auth.as_ref().is_none_or(|auth| !auth.is_required) {
             tracing::warn!(
                 "any peer that completes a TLS handshake can act as a member: set ssl.quorum.clientAuth=need, and \
-                 either turn on both ssl.quorum.hostnameVerification and ssl.quorum.clientHostnameVerification, or \
-                 use a CA that signs only for members"
+                 turn on both ssl.quorum.hostnameVerification and ssl.quorum.clientHostnameVerification. With \
+                 clientAuth=need and a CA that signs only for members, you can ignore this warning; the server cannot \
+                 detect such a CA"
             );
         }
     }
