@@ -20,7 +20,6 @@ use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
 use super::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
 use super::disk::dispatch::DiskDispatcher;
-use super::disk::group_commit::GroupCommit;
 use super::disk::history::{LogHistoryReaders, LogLocation};
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
@@ -30,6 +29,8 @@ use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWorker;
 use super::driver::event_loop::EventLoop;
+use super::driver::group_commit::GroupCommit;
+use super::driver::held_proposals::HeldProposals;
 use super::driver::loop_task;
 use super::driver::peers::{PeerDriver, ReceivedSnapshots, ReconfigTargets};
 use super::frontend::client_port::ClientPorts;
@@ -211,6 +212,10 @@ fn assemble(
         meter: EnsembleMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
+        group_commit: config.group_commit_delay.then(|| GroupCommit::new(Instant::now())),
+        held: HeldProposals::default(),
+        new_proposals: 0,
+        release_ms: u64::MAX,
         to_close: VecDeque::new(),
         _scrubbing: scrubbing,
     };
@@ -273,7 +278,6 @@ fn open_replica(
     let writer = DiskWorker {
         queue: Arc::default(),
         events: events.clone(),
-        group_commit: GroupCommit::default(),
         is_concurrent: false,
         due: SnapshotAction::No,
         next_maintenance: Instant::now(),

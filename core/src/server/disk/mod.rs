@@ -3,7 +3,7 @@
 
 pub(crate) mod commits;
 pub(crate) mod dispatch;
-pub(crate) mod group_commit;
+pub(crate) mod fsync_time;
 pub(crate) mod history;
 pub(crate) mod purge;
 pub(crate) mod queue;

@@ -4,11 +4,12 @@
 //! the `DiskWorker` takes tasks, so they run in order.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use super::fsync_time::TypicalFsyncTime;
 use crate::server::mailbox::{Checkpoint, LoopStopped};
 use crate::state::tree::Lineage;
 use crate::storage::ReceivedSnapshot;
@@ -60,6 +61,7 @@ pub(crate) struct DiskQueue {
     pushed: Notify,
     /// Wakes the disk thread.
     thread_wanted: Condvar,
+    pub(crate) fsync_time: TypicalFsyncTime,
 }
 
 #[derive(Default)]
@@ -69,8 +71,6 @@ struct DiskQueueState {
     entries: usize,
     /// True from the time the disk thread is asked to run until it waits again.
     is_thread_active: bool,
-    /// The number of entries for which the disk thread delays a group commit, while it does so.
-    awaited_entries: Option<usize>,
     /// True once the event loop or the disk thread has exited.
     is_closed: bool,
 }
@@ -87,12 +87,9 @@ impl DiskTaskSender {
         }
         state.entries += tasks.iter().map(DiskTask::entry_count).sum::<usize>();
         state.tasks.append(tasks);
-        let is_awaited = state.awaited_entries.is_some_and(|awaited| state.entries >= awaited);
         let is_thread_active = state.is_thread_active;
         drop(state);
-        if is_awaited {
-            self.0.thread_wanted.notify_one();
-        } else if !is_thread_active {
+        if !is_thread_active {
             self.0.pushed.notify_one();
         }
         Ok(())
@@ -155,17 +152,6 @@ impl DiskQueue {
             state.is_thread_active = true;
         }
         !(state.is_closed && state.tasks.is_empty())
-    }
-
-    /// Blocks the disk thread until `entries` log entries are queued, or until `deadline`. Returns whether they are.
-    pub(super) fn wait_for_entries(&self, entries: usize, deadline: Instant) -> bool {
-        let mut state = self.lock();
-        state.awaited_entries = Some(entries);
-        let timeout = deadline.saturating_duration_since(Instant::now());
-        let waited = self.thread_wanted.wait_timeout_while(state, timeout, |state| state.entries < entries);
-        state = waited.unwrap_or_else(PoisonError::into_inner).0;
-        state.awaited_entries = None;
-        state.entries >= entries
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -34,7 +34,7 @@ pub(crate) struct Snapshotter {
     writing: Mutex<Option<JoinHandle<()>>>,
     log: Mutex<LogProgress>,
     log_changed: Condvar,
-    /// Notified when a thread starts waiting for the snapshot. Separate from `log_changed`, which fires on every fsync.
+    /// Notified when a thread starts waiting for the snapshot. Separate from `log_changed`, which fsyncs trigger.
     awaited: Condvar,
     /// Dropping this sender stops the purge thread.
     stop_purging: Mutex<Option<mpsc::Sender<()>>>,
@@ -49,6 +49,8 @@ struct LogProgress {
     is_awaited: bool,
     /// Whether the snapshot is written and only waits for the log to catch up with it.
     is_snapshot_waiting: bool,
+    /// The number of other threads that wait for the log.
+    other_waiters: usize,
 }
 
 impl Snapshotter {
@@ -58,8 +60,8 @@ impl Snapshotter {
         shared: Arc<SharedReplicaState>,
         metrics: Arc<ServerMetrics>,
     ) -> Self {
-        let log =
-            Mutex::new(LogProgress { last: shared.tree().last_zxid(), is_awaited: false, is_snapshot_waiting: false });
+        let last = shared.tree().last_zxid();
+        let log = Mutex::new(LogProgress { last, is_awaited: false, is_snapshot_waiting: false, other_waiters: 0 });
         Snapshotter {
             shared,
             metrics,
@@ -121,8 +123,14 @@ impl Snapshotter {
 
     /// Records that the transaction log is durable through `last`.
     pub(crate) fn set_durable(&self, last: Zxid) {
-        lock(&self.log).last = last;
-        self.log_changed.notify_all();
+        let mut log = lock(&self.log);
+        log.last = last;
+        let has_waiters = log.is_snapshot_waiting || log.other_waiters > 0;
+        drop(log);
+        // A notification is a system call even if no thread waits.
+        if has_waiters {
+            self.log_changed.notify_all();
+        }
     }
 
     /// Returns the last zxid that is durable in the transaction log.
@@ -171,7 +179,10 @@ impl Snapshotter {
     /// Blocks until `zxid` is durable or the timeout elapses.
     #[cfg(feature = "admin")]
     pub(crate) fn wait_for_log(&self, zxid: Zxid, timeout: Duration) {
-        drop(self.log_changed.wait_timeout_while(lock(&self.log), timeout, |log| log.last < zxid));
+        let mut log = lock(&self.log);
+        log.other_waiters += 1;
+        let waited = self.log_changed.wait_timeout_while(log, timeout, |log| log.last < zxid);
+        waited.unwrap_or_else(PoisonError::into_inner).0.other_waiters -= 1;
     }
 
     /// Runs `work` with exclusive access to the log and snapshot files, after any snapshot in progress has finished or

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
-use super::group_commit::{CommitDelay, GroupCommit};
 use super::queue::{DiskOperation, DiskQueue, DiskTask, LogBatch};
 use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
@@ -34,7 +33,6 @@ type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 pub(crate) struct DiskWorker {
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) events: LoopEventSender,
-    pub(crate) group_commit: GroupCommit,
     /// Whether the executor has other work during a typical fsync: packets of other members, or other clients' writes.
     pub(crate) is_concurrent: bool,
     /// The roll or snapshot that the last fsync has made due.
@@ -90,7 +88,7 @@ impl DiskWorker {
 
     /// Returns true if the next group of entries is unlikely to suit [`DiskWorker::log_inline`].
     pub(super) fn needs_thread(&self) -> bool {
-        self.group_commit.is_disk_slow() || self.is_concurrent
+        self.queue.fsync_time.is_slow() || self.is_concurrent
     }
 
     fn is_ensemble_member(&self) -> bool {
@@ -102,9 +100,6 @@ impl DiskWorker {
     pub(super) fn run_queued(&mut self) -> Result<(), DiskThreadExit> {
         self.inline_exit.take().map_or(Ok(()), Err)?;
         self.roll_if_due()?;
-        if let Some(CommitDelay { entries, deadline }) = self.group_commit.take_delay(Instant::now()) {
-            self.group_commit.on_delay_end(self.queue.wait_for_entries(entries, deadline));
-        }
         let tasks = self.queue.take();
         if tasks.is_empty() {
             // Measure while idle too, so that the probes report a full disk before a write waits for it.
@@ -223,7 +218,7 @@ impl DiskWorker {
         }
         self.record_flush_metrics(batches, started_ms);
         let entries = txns as usize + self.queue.entries();
-        self.group_commit.on_sync(took, entries, Instant::now());
+        self.queue.fsync_time.record(took);
         self.is_concurrent = entries > 1 || self.is_ensemble_member();
         self.notify(LoopEvent::Persisted(through))?;
         self.due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());

@@ -4,10 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
+use std::time::Instant;
 
 use tokio::sync::{oneshot, watch};
 
 use super::event_queues::EventQueues;
+use super::group_commit::{GroupCommit, ProposalCounts};
+use super::held_proposals::HeldProposals;
 use super::peers::PeerDriver;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DamageReporter;
@@ -39,8 +42,15 @@ pub(crate) struct EventLoop {
     pub(crate) read_only: Arc<AtomicBool>,
     /// Signalled when a requested resignation has completed.
     pub(crate) resigned: Option<oneshot::Sender<()>>,
-    /// Disk tasks to submit at the end of the current iteration.
+    /// Disk tasks to submit at the end of the current iteration, or when the held proposals are released.
     pub(crate) tasks: Vec<DiskTask>,
+    /// `None` if proposals are never delayed.
+    pub(crate) group_commit: Option<GroupCommit>,
+    pub(crate) held: HeldProposals,
+    /// The number of proposals that this member has made in the current iteration.
+    pub(crate) new_proposals: usize,
+    /// The monotonic time at which the held proposals are released, in milliseconds. `u64::MAX` if there are none.
+    pub(crate) release_ms: u64,
     /// Connections waiting to be closed. Losing the leader adds all connections at once.
     pub(crate) to_close: VecDeque<ConnId>,
     /// Dropping this sender stops the scrub thread.
@@ -76,7 +86,7 @@ impl EventLoop {
 
     /// Returns the monotonic time in milliseconds at which the next iteration is due if no event arrives.
     pub(crate) fn due_ms(&self) -> u64 {
-        if self.to_close.is_empty() { self.replica.poll_timeout() } else { 0 }
+        if self.to_close.is_empty() { self.replica.poll_timeout().min(self.release_ms) } else { 0 }
     }
 
     fn record_progress(&mut self, now_ms: u64) {
@@ -220,8 +230,8 @@ impl EventLoop {
                 }
                 ReplicaOutput::Zab(output) => {
                     self.count_syncs(&output);
-                    let peers = self.peers.as_mut().ok_or_else(no_peers)?;
-                    peers.execute(output, &self.shared)?;
+                    let outputs = self.held.route(output);
+                    self.execute_on_peers(outputs)?;
                 }
                 ReplicaOutput::RoleChanged(role) => {
                     self.metrics.role_since_ms.store(self.clock.monotonic_ms(), Ordering::Relaxed);
@@ -247,6 +257,12 @@ impl EventLoop {
         Ok(())
     }
 
+    fn execute_on_peers(&mut self, outputs: impl IntoIterator<Item = zab::ZabOutput>) -> Result<(), LoopStopped> {
+        outputs
+            .into_iter()
+            .try_for_each(|output| self.peers.as_mut().ok_or_else(no_peers)?.execute(output, &self.shared))
+    }
+
     /// Counts SNAP and DIFF/TRUNC syncs in the metrics.
     fn count_syncs(&self, output: &zab::ZabOutput) {
         match output {
@@ -267,8 +283,14 @@ impl EventLoop {
             self.tasks.push(DiskTask::Operation { seq, operation, reload: false });
             return Ok(());
         };
-        if self.peers.is_some() && matches!(self.replica.role(), ZabRole::Leading { .. }) {
-            self.metrics.proposal_sizes.add_one(payload.len() as u64);
+        if self.is_leader() {
+            if self.peers.is_some() {
+                self.metrics.proposal_sizes.add_one(payload.len() as u64);
+            }
+            self.new_proposals += 1;
+            if self.group_commit.as_ref().is_some_and(GroupCommit::is_delaying) {
+                self.held.add(zxid);
+            }
         }
         if !matches!(self.tasks.last(), Some(DiskTask::Append(_))) {
             self.tasks.push(DiskTask::Append(LogBatch::default()));
@@ -297,13 +319,39 @@ impl EventLoop {
         }
     }
 
-    /// Ends an iteration: wakes the connection and peer tasks that have output, and submits the buffered disk tasks.
+    fn is_leader(&self) -> bool {
+        matches!(self.replica.role(), ZabRole::Leading { .. })
+    }
+
+    /// Returns the monotonic time in milliseconds until which to keep the held proposals, or `None` to release them.
+    fn hold_until_ms(&mut self) -> Option<u64> {
+        let (new, held) = (std::mem::take(&mut self.new_proposals), self.held.count());
+        // Only proposals may wait. A role change, any other disk task and entries that were released early end a hold.
+        let are_only_held = matches!(&self.tasks[..], [DiskTask::Append(batch)] if batch.entries.len() == held);
+        let may_hold = are_only_held && self.is_leader();
+        let policy =
+            self.group_commit.as_mut().filter(|policy| if policy.is_delaying() { may_hold } else { new > 0 })?;
+        let held = held.max(new);
+        let counts = ProposalCounts { new, held, in_flight: self.replica.outstanding().saturating_sub(held) };
+        let now = Instant::now();
+        let deadline = policy.hold_until(counts, self.disk.0.fsync_time.get(), now)?;
+        Some(self.clock.monotonic_ms() + (deadline - now).as_micros().div_ceil(1_000) as u64)
+    }
+
+    /// Ends an iteration: wakes the connection and peer tasks that have output, and submits the buffered disk tasks
+    /// unless they are held for a group commit.
     fn flush(&mut self) -> Result<(), LoopStopped> {
         self.registry.wake();
+        let hold_until_ms = self.hold_until_ms();
+        self.release_ms = hold_until_ms.unwrap_or(u64::MAX);
+        if hold_until_ms.is_none() {
+            let packets = self.held.release();
+            self.execute_on_peers(packets)?;
+        }
         if let Some(peers) = &self.peers {
             peers.wake();
         }
-        if self.tasks.is_empty() {
+        if self.tasks.is_empty() || hold_until_ms.is_some() {
             return Ok(());
         }
         let sent_ms = self.clock.monotonic_ms();

@@ -2,5 +2,7 @@
 
 pub(crate) mod event_loop;
 pub(crate) mod event_queues;
+pub(crate) mod group_commit;
+pub(crate) mod held_proposals;
 pub(crate) mod loop_task;
 pub(crate) mod peers;

@@ -1,0 +1,206 @@
+//! Decides when the leader delays proposals so that they share one fsync. Time is an argument.
+//!
+//! Clients that each wait for their own write tend to split into groups: one group's writes are being synced while the
+//! others are queued. Delaying a batch until every such writer has joined it saves fsyncs, packets and wake-ups on all
+//! members. Postgres' `commit_delay` is the same idea with a fixed delay.
+//!
+//! For other loads a delay only adds latency. So the leader first observes the load without delays, then tries them,
+//! and continues only while the writers arrive as predicted and the write rate is no lower. See the book's decision 0009.
+
+use std::time::{Duration, Instant};
+
+/// The time to wait for missing writers is one fsync, within these limits.
+const MIN_WAIT: Duration = Duration::from_millis(1);
+const MAX_WAIT: Duration = Duration::from_millis(2);
+/// The approximate CPU time of one write. A batch that needs more CPU time than its fsync takes is not worth waiting
+/// for, because the disk would be idle meanwhile.
+const CPU_TIME_PER_WRITE: Duration = Duration::from_micros(4);
+
+/// A window, over which the write rate is measured, covers at least this many writes and fsync times.
+const MIN_WINDOW_WRITES: usize = 64;
+const MIN_WINDOW_FSYNCS: u32 = 16;
+/// The number of windows with delays after the first successful trial, and after later ones.
+const DELAYING_WINDOWS: [u32; 2] = [32, 128];
+/// The number of windows without delays after consecutive failures.
+const BACKOFF_WINDOWS: [u32; 5] = [1, 4, 16, 64, 256];
+/// A trial succeeds if it reaches this share of the rate without delays. A tie counts, because it uses fewer fsyncs.
+const MIN_RATE_RATIO: f64 = 0.95;
+
+/// A batch of the predicted size earns one credit, and a wait that times out costs this many. Unexpected writes cost in
+/// proportion to their share of the batch. Delays stop when the credit runs out.
+const TIMEOUT_COST: usize = 16;
+const INITIAL_CREDIT: usize = 3 * TIMEOUT_COST;
+const MAX_CREDIT: usize = 4 * TIMEOUT_COST;
+/// The numbers of consecutive batches with too few or too many writers after which the predicted size changes. A late
+/// client shortens one batch, and an unexpected write overfills two.
+const MISSES_TO_SHRINK: usize = 2;
+const MISSES_TO_GROW: usize = 4;
+
+/// The leader's uncommitted proposals at the end of an event-loop iteration.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ProposalCounts {
+    /// Proposals made in this iteration.
+    pub(super) new: usize,
+    /// Proposals that have not been passed to the disk and the followers, including the new ones.
+    pub(super) held: usize,
+    /// Proposals that have been passed on.
+    pub(super) in_flight: usize,
+}
+
+/// The recent history of proposals, which decides whether to delay the next ones.
+pub(crate) struct GroupCommit {
+    phase: DelayPhase,
+    window: RateWindow,
+    /// The number of windows until the phase ends.
+    windows_left: u32,
+    /// The number of consecutive trials that have succeeded, or failed. One of the two is zero.
+    successes: usize,
+    failures: usize,
+    /// The number of proposals that completes a batch.
+    batch_size: usize,
+    credit: usize,
+    /// The most uncommitted proposals since the last batch was released.
+    peak_pending: usize,
+    /// The numbers of consecutive batches with too few and with too many writers. One of the two is zero.
+    short_batches: usize,
+    overfull_batches: usize,
+    /// The time at which the held proposals are released even if the batch is incomplete.
+    deadline: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum DelayPhase {
+    /// No delays. The last window gives the rate to beat, and the number of writers.
+    Observing,
+    /// Delays for two windows. The first one aligns the writers, and the second is compared with `baseline_rate`, in
+    /// writes per second.
+    Trial { baseline_rate: f64 },
+    /// Delays after a successful trial.
+    Delaying,
+}
+
+/// The proposals of one measurement window.
+struct RateWindow {
+    start: Instant,
+    writes: usize,
+    /// The number of writes that were proposed while others were in flight.
+    overlapping_writes: usize,
+    peak_pending: usize,
+}
+
+impl RateWindow {
+    fn starting_at(start: Instant) -> Self {
+        RateWindow { start, writes: 0, overlapping_writes: 0, peak_pending: 0 }
+    }
+}
+
+impl GroupCommit {
+    pub(crate) fn new(now: Instant) -> Self {
+        GroupCommit {
+            phase: DelayPhase::Observing,
+            window: RateWindow::starting_at(now),
+            windows_left: 1,
+            successes: 0,
+            failures: 0,
+            batch_size: 0,
+            credit: 0,
+            peak_pending: 0,
+            short_batches: 0,
+            overfull_batches: 0,
+            deadline: None,
+        }
+    }
+
+    /// Returns true if [`GroupCommit::hold_until`] may delay the next proposals.
+    pub(super) fn is_delaying(&self) -> bool {
+        self.phase != DelayPhase::Observing
+    }
+
+    /// Returns the time until which to keep the held proposals, or `None` to release them now. Call it after each
+    /// iteration that ends with held proposals. `fsync` is the typical duration of an fsync.
+    pub(super) fn hold_until(&mut self, counts: ProposalCounts, fsync: Duration, now: Instant) -> Option<Instant> {
+        let pending = counts.held + counts.in_flight;
+        self.window.writes += counts.new;
+        self.window.overlapping_writes += if counts.in_flight > 0 { counts.new } else { 0 };
+        self.window.peak_pending = self.window.peak_pending.max(pending);
+        if self.is_delaying() {
+            self.peak_pending = self.peak_pending.max(pending);
+            // Writers whose proposals are in flight cannot send more before their fsync ends.
+            let wait = fsync.clamp(MIN_WAIT, MAX_WAIT) + if counts.in_flight > 0 { fsync } else { Duration::ZERO };
+            let previous = self.deadline.take().filter(|_| counts.held > counts.new);
+            let deadline = previous.map_or(now + wait, |previous| previous.min(now + wait));
+            if counts.held < self.batch_size && now < deadline {
+                self.deadline = Some(deadline);
+                return self.deadline;
+            }
+            self.check_prediction(counts.held, now);
+        }
+        if self.window.writes >= MIN_WINDOW_WRITES && now >= self.window.start + fsync * MIN_WINDOW_FSYNCS {
+            self.end_window(fsync, now);
+        }
+        None
+    }
+
+    /// Compares a released batch of `size` proposals with the predicted size.
+    fn check_prediction(&mut self, size: usize, now: Instant) {
+        let peak_pending = std::mem::take(&mut self.peak_pending);
+        let cost = if size < self.batch_size {
+            (self.short_batches, self.overfull_batches) = (self.short_batches + 1, 0);
+            TIMEOUT_COST
+        } else if peak_pending > self.batch_size {
+            (self.short_batches, self.overfull_batches) = (0, self.overfull_batches + 1);
+            (2 * TIMEOUT_COST * (peak_pending - self.batch_size)).div_ceil(self.batch_size)
+        } else {
+            self.predict(size);
+            self.credit = (self.credit + 1).min(MAX_CREDIT);
+            return;
+        };
+        if self.short_batches == MISSES_TO_SHRINK {
+            self.predict(size);
+        } else if self.overfull_batches == MISSES_TO_GROW {
+            self.predict(peak_pending);
+        }
+        match self.credit.checked_sub(cost) {
+            Some(credit) if self.batch_size > 1 => self.credit = credit,
+            _ => self.back_off(now),
+        }
+    }
+
+    fn predict(&mut self, batch_size: usize) {
+        (self.batch_size, self.short_batches, self.overfull_batches) = (batch_size, 0, 0);
+    }
+
+    fn end_window(&mut self, fsync: Duration, now: Instant) {
+        let window = std::mem::replace(&mut self.window, RateWindow::starting_at(now));
+        self.windows_left -= 1;
+        if self.windows_left > 0 {
+            return;
+        }
+        let rate = window.writes as f64 / (now - window.start).as_secs_f64();
+        let max_batch_size = fsync.div_duration_f64(CPU_TIME_PER_WRITE) as usize;
+        let is_contended = 4 * window.overlapping_writes >= window.writes;
+        (self.phase, self.windows_left) = match self.phase {
+            DelayPhase::Observing if is_contended && window.peak_pending <= max_batch_size => {
+                self.predict(window.peak_pending);
+                self.credit = INITIAL_CREDIT;
+                (DelayPhase::Trial { baseline_rate: rate }, 2)
+            }
+            DelayPhase::Trial { baseline_rate } if rate < MIN_RATE_RATIO * baseline_rate => return self.back_off(now),
+            DelayPhase::Trial { .. } => {
+                let windows = DELAYING_WINDOWS[self.successes];
+                (self.successes, self.failures) = ((self.successes + 1).min(DELAYING_WINDOWS.len() - 1), 0);
+                (DelayPhase::Delaying, windows)
+            }
+            DelayPhase::Observing | DelayPhase::Delaying => (DelayPhase::Observing, 1),
+        };
+    }
+
+    fn back_off(&mut self, now: Instant) {
+        (self.phase, self.window) = (DelayPhase::Observing, RateWindow::starting_at(now));
+        self.windows_left = BACKOFF_WINDOWS[self.failures];
+        (self.successes, self.failures) = (0, (self.failures + 1).min(BACKOFF_WINDOWS.len() - 1));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,167 @@
+//! Runs [`GroupCommit`] against a model of a leader, its disk and its clients, in virtual time.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+
+use super::*;
+
+const WRITES: usize = 100_000;
+
+/// The clients and the hardware. Times are in microseconds.
+#[derive(Clone)]
+struct Load {
+    fsync_us: u64,
+    /// The time from the end of an fsync until the commit.
+    network_us: u64,
+    /// For each client that waits for its replies, the time from a commit until its next write.
+    turnaround_us: Vec<u64>,
+    /// The mean interval between writes that arrive independently of replies.
+    open_loop_us: Option<u64>,
+}
+
+struct Measured {
+    writes_per_second: f64,
+    mean_latency_us: f64,
+    /// The share of the writes that were held.
+    delayed_share: f64,
+    max_delay_us: u64,
+}
+
+/// A write's arrival time, and its client if that waits for the reply.
+type Write = (u64, Option<usize>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Arrival(Option<usize>),
+    FsyncEnd,
+    Commit(usize),
+    Deadline,
+}
+
+impl Load {
+    /// Eight writers whose requests arrive within about one fsync of each other.
+    fn eight_writers(fsync_us: u64) -> Self {
+        let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
+        Load { fsync_us, network_us: 0, turnaround_us, open_loop_us: None }
+    }
+
+    fn run(&self, is_enabled: bool) -> Measured {
+        let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
+        let (mut policy, fsync) = (GroupCommit::new(start), Duration::from_micros(self.fsync_us));
+        let clients = self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, Event::Arrival(Some(client))));
+        let mut events: BinaryHeap<_> =
+            clients.chain(self.open_loop_us.map(|at| (at, Event::Arrival(None)))).map(Reverse).collect();
+        let (mut held, mut in_flight) = (Vec::<Write>::new(), VecDeque::<Write>::new());
+        let (mut queued, mut syncing, mut latencies, mut delays, mut now) = (0, 0, Vec::new(), Vec::new(), 0);
+        while latencies.len() < WRITES
+            && let Some(Reverse((at, event))) = events.pop()
+        {
+            now = at;
+            match event {
+                Event::Arrival(client) => {
+                    held.push((now, client));
+                    if let Some(mean_us) = self.open_loop_us.filter(|_| client.is_none()) {
+                        let interval_us = -(1.0 - rng.f64()).ln() * mean_us as f64;
+                        events.push(Reverse((now + interval_us as u64, Event::Arrival(None))));
+                    }
+                }
+                Event::FsyncEnd => {
+                    events.push(Reverse((now + self.network_us, Event::Commit(std::mem::take(&mut syncing)))));
+                }
+                Event::Commit(count) => {
+                    for (arrival, client) in in_flight.drain(..count) {
+                        latencies.push(now - arrival);
+                        events.extend(client.map(|it| Reverse((now + self.turnaround_us[it], Event::Arrival(client)))));
+                    }
+                }
+                Event::Deadline => {}
+            }
+            let new = usize::from(matches!(event, Event::Arrival(_)));
+            let counts = ProposalCounts { new, held: held.len(), in_flight: in_flight.len() };
+            let asks = is_enabled && !held.is_empty();
+            match asks.then(|| policy.hold_until(counts, fsync, start + Duration::from_micros(now))).flatten() {
+                Some(_) if event == Event::Deadline => {}
+                Some(deadline) => events.push(Reverse(((deadline - start).as_micros() as u64, Event::Deadline))),
+                None => {
+                    queued += held.len();
+                    delays.extend(held.iter().map(|(arrival, _)| now - arrival).filter(|delay| *delay > 0));
+                    in_flight.extend(held.drain(..));
+                }
+            }
+            if syncing == 0 && queued > 0 {
+                syncing = std::mem::take(&mut queued);
+                events.push(Reverse((now + self.fsync_us, Event::FsyncEnd)));
+            }
+        }
+        assert!(latencies.len() >= WRITES, "the writes stopped");
+        Measured {
+            writes_per_second: WRITES as f64 * 1e6 / now as f64,
+            mean_latency_us: latencies.iter().sum::<u64>() as f64 / WRITES as f64,
+            delayed_share: delays.len() as f64 / WRITES as f64,
+            max_delay_us: delays.into_iter().max().unwrap_or(0),
+        }
+    }
+
+    fn speedup(&self) -> f64 {
+        self.run(true).writes_per_second / self.run(false).writes_per_second
+    }
+}
+
+#[test]
+fn writers_that_wait_for_replies_share_one_fsync() {
+    for (fsync_us, min_speedup) in [(200, 1.2), (4_000, 1.85), (100_000, 1.9)] {
+        let speedup = Load::eight_writers(fsync_us).speedup();
+        assert!(speedup > min_speedup, "{fsync_us} µs: {speedup}");
+    }
+}
+
+#[test]
+fn an_occasional_other_write_does_not_end_the_delays() {
+    let speedup = Load { open_loop_us: Some(200_000), ..Load::eight_writers(4_000) }.speedup();
+    assert!(speedup > 1.8, "{speedup}");
+}
+
+#[test]
+fn a_lone_writer_is_never_delayed() {
+    let load = Load { turnaround_us: vec![50], ..Load::eight_writers(4_000) };
+    assert_eq!(load.run(true).max_delay_us, 0);
+}
+
+#[test]
+fn nothing_is_delayed_if_fsyncs_are_cheap_compared_to_the_writes() {
+    let many = Load { turnaround_us: (0..500).collect(), ..Load::eight_writers(200) };
+    assert_eq!(many.run(true).max_delay_us, 0);
+    assert_eq!(Load::eight_writers(5).run(true).max_delay_us, 0);
+}
+
+#[test]
+fn independent_writes_are_rarely_delayed() {
+    for (fsync_us, mean_us) in [(200, 20), (200, 100), (200, 200), (200, 500), (200, 5_000), (4_000, 1_000)] {
+        let load = Load { fsync_us, network_us: 100, turnaround_us: Vec::new(), open_loop_us: Some(mean_us) };
+        let (with, without) = (load.run(true), load.run(false));
+        assert!(with.delayed_share < 0.01, "every {mean_us} µs: {}", with.delayed_share);
+        assert!(with.mean_latency_us < 1.02 * without.mean_latency_us, "every {mean_us} µs");
+    }
+}
+
+#[test]
+fn a_fast_writer_does_not_keep_waiting_for_a_slow_one() {
+    let speedup = Load { turnaround_us: vec![30, 900], ..Load::eight_writers(200) }.speedup();
+    assert!(speedup > 0.98, "{speedup}");
+}
+
+#[test]
+fn proposals_stay_pipelined_over_a_long_link() {
+    let turnaround_us = (0..8).map(|client| 7_000 * client).collect();
+    let speedup = Load { network_us: 50_000, turnaround_us, ..Load::eight_writers(200) }.speedup();
+    assert!(speedup > 0.99, "{speedup}");
+}
+
+#[test]
+fn no_write_is_delayed_longer_than_one_fsync_and_the_maximum_wait() {
+    for fsync_us in [200, 4_000] {
+        let load = Load { network_us: 3_000, open_loop_us: Some(5_000), ..Load::eight_writers(fsync_us) };
+        let max_delay_us = load.run(true).max_delay_us;
+        assert!((1..=fsync_us + MAX_WAIT.as_micros() as u64).contains(&max_delay_us), "{max_delay_us}");
+    }
+}
