@@ -14,7 +14,7 @@ use menagerie_core::replica::{
     EventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, RequestRoute, SharedReplicaState,
     Timestamp, route,
 };
-use menagerie_core::security::sasl::{DigestChallenge, DigestLogin, JaasConfig, SaslService, SaslUsers};
+use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslService, SaslUsers};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
@@ -354,7 +354,7 @@ pub(crate) fn quorum(bytes: &[u8]) {
 pub(crate) fn logins(bytes: &[u8]) {
     let users: SaslUsers = [("bob", "bobsecret")].into_iter().collect();
     for service in [SaslService::Clients, SaslService::Members] {
-        if let Ok(proved) = DigestChallenge::new(service, "nonce").verify(bytes, &users) {
+        if let Ok(proved) = DigestMd5Challenge::new(service, "nonce").verify(bytes, &users) {
             assert_eq!(proved.user, "bob");
         }
         if let Ok(answer) = DigestLogin::new("bob", "bobsecret").respond(service, bytes, "another") {

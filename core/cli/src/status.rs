@@ -8,7 +8,7 @@ use menagerie_core::client::ClientBuilder;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleOptions, MemberStatus, ServerOptions, SrvrSummary};
+use crate::members::{self, EnsembleOptions, MemberStatus, SrvrSummary, TargetServerOptions};
 use crate::text::escape;
 
 /// Delay between attempts with `--wait`.
@@ -39,7 +39,7 @@ pub(crate) struct StatusOptions {
 #[command(after_long_help = AFTER_HELP)]
 pub(crate) struct HealthOptions {
     #[command(flatten)]
-    servers: ServerOptions,
+    servers: TargetServerOptions,
 
     #[command(flatten)]
     limits: TimeLimits,

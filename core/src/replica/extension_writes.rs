@@ -1,7 +1,7 @@
 //! The writes that ZooKeeper does not have: `createIfNotExists`, `checkNotExists` and `removeRecursive`.
 //!
 //! A request with one of them is logged as an ordinary multi of creates, deletes and checks, which ZooKeeper can read.
-//! The member that received the request keeps a [`ReplyStep`] per operation, to build the reply from that transaction.
+//! The member that received the request keeps a [`OpResultMapping`] per operation, to build the reply from that transaction.
 
 use bytes::BytesMut;
 
@@ -116,7 +116,7 @@ fn no_change(path: String) -> Txn {
 
 /// How the result of one operation is derived from the transaction.
 #[derive(Debug)]
-pub(super) enum ReplyStep {
+pub(super) enum OpResultMapping {
     /// A `delete`, `check` or `checkNotExists`, which cannot add data.
     DeleteOrCheck,
     /// A `setData`, or a create whose transaction determines the form of the result.
@@ -129,23 +129,23 @@ pub(super) enum ReplyStep {
 }
 
 /// Returns a step for each operation, or `None` if the request has only operations that ZooKeeper has too.
-pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[ReplyStep]>> {
+pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[OpResultMapping]>> {
     let is_extension = |op: &MultiOp| {
         matches!(op.op_code(), OpCode::CreateIfNotExists | OpCode::CheckNotExists | OpCode::RemoveRecursive)
     };
     let step = |op: &MultiOp| match op {
-        MultiOp::Create(OpCode::Create2, _) => ReplyStep::Create2,
-        MultiOp::Create(OpCode::CreateIfNotExists, _) => ReplyStep::CreateIfNotExists,
-        MultiOp::RemoveRecursive(request) => ReplyStep::RemoveRecursive(request.path.clone()),
-        MultiOp::Delete(_) | MultiOp::Check(_) | MultiOp::CheckNotExists(_) => ReplyStep::DeleteOrCheck,
-        _ => ReplyStep::Write,
+        MultiOp::Create(OpCode::Create2, _) => OpResultMapping::Create2,
+        MultiOp::Create(OpCode::CreateIfNotExists, _) => OpResultMapping::CreateIfNotExists,
+        MultiOp::RemoveRecursive(request) => OpResultMapping::RemoveRecursive(request.path.clone()),
+        MultiOp::Delete(_) | MultiOp::Check(_) | MultiOp::CheckNotExists(_) => OpResultMapping::DeleteOrCheck,
+        _ => OpResultMapping::Write,
     };
     multi.ops.iter().any(is_extension).then(|| multi.ops.iter().map(step).collect())
 }
 
 /// Returns one result per step. `standard` converts an outcome as for an ordinary multi.
 pub(super) fn results(
-    steps: &[ReplyStep],
+    steps: &[OpResultMapping],
     txns: &[Txn],
     outcomes: Vec<TxnOutcome>,
     standard: fn(&Txn, TxnOutcome) -> MultiResult,
@@ -156,7 +156,9 @@ pub(super) fn results(
     });
     if let Some(err) = failure.filter(|_| txns.len() != steps.len()) {
         // Only the data size limit rejects a multi after its subtrees were expanded. It blames the last write.
-        let adds_data = |step: &ReplyStep| !matches!(step, ReplyStep::DeleteOrCheck | ReplyStep::RemoveRecursive(_));
+        let adds_data = |step: &OpResultMapping| {
+            !matches!(step, OpResultMapping::DeleteOrCheck | OpResultMapping::RemoveRecursive(_))
+        };
         let failed = steps.iter().rposition(adds_data).unwrap_or(0);
         let mut results = vec![MultiResult::Error { err: 0 }; failed];
         results.push(MultiResult::Error { err });
@@ -164,27 +166,27 @@ pub(super) fn results(
         return results;
     }
     let mut applied = txns.iter().zip(outcomes);
-    let result = |step: &ReplyStep| {
+    let result = |step: &OpResultMapping| {
         let (txn, outcome) = applied.find(|(txn, _)| !is_descendant_delete(step, txn))?;
         Some(match (step, txn, outcome) {
-            (ReplyStep::Create2, _, TxnOutcome::Created { path, stat }) => {
+            (OpResultMapping::Create2, _, TxnOutcome::Created { path, stat }) => {
                 MultiResult::Created { path: path.to_string(), stat: Some(stat) }
             }
-            (ReplyStep::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
+            (OpResultMapping::CreateIfNotExists, _, TxnOutcome::Created { path, .. }) => {
                 MultiResult::Created { path: path.to_string(), stat: None }
             }
-            (ReplyStep::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
+            (OpResultMapping::CreateIfNotExists, Txn::Check { path, .. }, TxnOutcome::Checked) => {
                 MultiResult::Created { path: path.clone(), stat: None }
             }
-            (ReplyStep::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
+            (OpResultMapping::RemoveRecursive(_), _, TxnOutcome::Checked) => MultiResult::Deleted,
             (_, _, outcome) => standard(txn, outcome),
         })
     };
     steps.iter().map_while(result).collect()
 }
 
-fn is_descendant_delete(step: &ReplyStep, txn: &Txn) -> bool {
-    matches!((step, txn), (ReplyStep::RemoveRecursive(root), Txn::Delete { path }) if path != root)
+fn is_descendant_delete(step: &OpResultMapping, txn: &Txn) -> bool {
+    matches!((step, txn), (OpResultMapping::RemoveRecursive(root), Txn::Delete { path }) if path != root)
 }
 
 /// Appends the reply to the request `op`, which is a multi or a single operation.

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::extension_writes::{DELETE_OVERHEAD_BYTES, ReplyStep, reply_steps};
+use super::extension_writes::{DELETE_OVERHEAD_BYTES, OpResultMapping, reply_steps};
 use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
 use super::sessions::DeferredRequest;
@@ -202,7 +202,11 @@ impl Replica {
     }
 
     /// Like [`Self::prepare`], but also returns the steps that build the reply if the write uses an extension.
-    fn prepare_with_steps(&mut self, now: Timestamp, request: &ReplicaRequest) -> (Txn, Option<Box<[ReplyStep]>>) {
+    fn prepare_with_steps(
+        &mut self,
+        now: Timestamp,
+        request: &ReplicaRequest,
+    ) -> (Txn, Option<Box<[OpResultMapping]>>) {
         let mut steps = None;
         self.leading.pending.begin();
         let size_before = self.limited_data_size();
@@ -220,7 +224,7 @@ impl Replica {
         &mut self,
         now: Timestamp,
         request: &ReplicaRequest,
-        steps: &mut Option<Box<[ReplyStep]>>,
+        steps: &mut Option<Box<[OpResultMapping]>>,
     ) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);

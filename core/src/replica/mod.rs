@@ -58,8 +58,8 @@ use crate::wire::{OpCode, Secret, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
 use backlog::OutputBacklog;
 use digests::DigestCheck;
-use extension_writes::ReplyStep;
-use freshness::Freshness;
+use extension_writes::OpResultMapping;
+use freshness::StalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
 use role::{ClientSessions, LeaderState, LearnerState, ReadOnlyState};
@@ -183,7 +183,7 @@ enum TxnOrigin {
     /// The transaction was started by the server itself, or by a client of another member. No reply is sent.
     Internal,
     /// A request from a client of this member. `steps` is set if it uses an extension.
-    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[ReplyStep]>> },
+    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[OpResultMapping]>> },
     /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
     /// An operator action. `conn` has no session, and gets only the error code.
@@ -227,7 +227,7 @@ pub struct Replica {
     leading: LeaderState,
     learning: LearnerState,
     read_only: ReadOnlyState,
-    freshness: Freshness,
+    freshness: StalenessTracker,
     /// The time of the most recent input.
     now: Timestamp,
     /// The zxid of the last transaction applied to the tree.
@@ -307,7 +307,7 @@ impl Replica {
             leading: LeaderState::new(now, &config, pending),
             learning: LearnerState::new(now, &config),
             read_only: ReadOnlyState::default(),
-            freshness: Freshness::default(),
+            freshness: StalenessTracker::default(),
             config,
             shared,
             now,

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 
-use super::extension_reads::{self, KeeperRead};
+use super::extension_reads::{self, ZnodeReadRequest};
 use super::read_cost::{
     ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
     name_bytes,
@@ -284,7 +284,7 @@ fn filtered_list(
     meter: &mut ReadMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
-    let request = KeeperRead::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
+    let request = ZnodeReadRequest::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
         .ok_or(ErrorCode::MarshallingError)?;
     let node = readable_node(tree, caller, &request.path)?;
     meter.charge_children(&node)?;

@@ -13,7 +13,7 @@ use super::ConnId;
 use super::extension_state::ExtensionState;
 use super::fairness::ClientLoad;
 use crate::state::session::SessionPasswords;
-use crate::state::tree::{DataTree, Lineage, TreeChange};
+use crate::state::tree::{DataTree, SnapshotLineage, TreeChange};
 use crate::state::watch::WatchTable;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::txn::SessionPassword;
@@ -189,7 +189,7 @@ impl SharedReplicaState {
 
     /// Compares a leader's snapshot with the committed part of the tree. Holds the tree's read lock for a time linear
     /// in its size.
-    pub fn lineage(&self, snapshot: &DataTree) -> Lineage {
+    pub fn lineage(&self, snapshot: &DataTree) -> SnapshotLineage {
         let tree = self.tree();
         tree.lineage(self.committed(), snapshot)
     }

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
-use super::context::actions::ActionState;
+use super::context::actions::OperatorActionState;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::damage::{self, DamageReporter};
 use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
@@ -24,7 +24,7 @@ use super::disk::history::{LogHistoryReaders, LogLocation};
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
-use super::disk::scrubber::{Scrubber, ScrubberLinks};
+use super::disk::scrubber::{Scrubber, ScrubberContext};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWorker;
@@ -235,7 +235,7 @@ fn assemble(
         write_throttle: request_throttle(&config),
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         new_sessions: SessionThrottle::new(config.throttle.new_sessions.clone()),
-        actions: ActionState::default(),
+        actions: OperatorActionState::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),
@@ -300,7 +300,7 @@ fn open_replica(
 /// Starts the scrub thread of `server`, unless scrubbing is off. It runs until the sender of `stop` is dropped.
 fn with_scrubber(mut server: Server, stop: mpsc::Receiver<()>) -> Result<Server, ServerError> {
     let context = &server.context;
-    let links = ScrubberLinks {
+    let links = ScrubberContext {
         shared: Arc::clone(&context.shared),
         snapshotter: Arc::clone(&context.snapshotter),
         metrics: Arc::clone(&context.metrics),

@@ -24,7 +24,7 @@ const COPY_CHUNK_BYTES: u64 = 64 << 10;
 
 /// How long the data that a sync removes is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Retention {
+pub enum DiscardRetention {
     /// Until the operator deletes it, because it may be the only copy.
     Permanent,
     /// Until the next sync of the same kind or a purge, because the leader's history supersedes it.
@@ -35,19 +35,19 @@ pub enum Retention {
 pub(super) struct DiscardDirectory<'a> {
     disk: &'a dyn Disk,
     name: String,
-    retention: Retention,
+    retention: DiscardRetention,
 }
 
 impl<'a> DiscardDirectory<'a> {
-    /// Chooses a name that is unused in all of `dirs`. For [`Retention::Latest`], deletes the earlier contents instead.
+    /// Chooses a name that is unused in all of `dirs`. For [`DiscardRetention::Latest`], deletes the earlier contents instead.
     pub(super) fn new(
         disk: &'a dyn Disk,
         dirs: [&Path; 2],
         prefix: &str,
         zxid: Zxid,
-        retention: Retention,
+        retention: DiscardRetention,
     ) -> Result<Self, Error> {
-        if retention == Retention::Latest {
+        if retention == DiscardRetention::Latest {
             let name = latest(prefix);
             dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name)))?;
             return Ok(DiscardDirectory { disk, name, retention });
@@ -86,12 +86,12 @@ impl<'a> DiscardDirectory<'a> {
             let (files, directory) = (list_file_names(self.disk, &aside)?.len(), aside.display());
             match self.retention {
                 _ if files == 0 => {}
-                Retention::Permanent => tracing::warn!(
+                DiscardRetention::Permanent => tracing::warn!(
                     %directory,
                     files,
                     "moved data aside to sync with the leader; it may be the only copy, and stays until you delete it"
                 ),
-                Retention::Latest => tracing::warn!(
+                DiscardRetention::Latest => tracing::warn!(
                     %directory,
                     files,
                     "moved data aside to sync with the leader; it is superseded, and is deleted automatically"
@@ -125,12 +125,12 @@ impl<'a> DiscardDirectory<'a> {
     }
 }
 
-/// Returns the subdirectories of `dir` whose files were kept with [`Retention::Latest`].
+/// Returns the subdirectories of `dir` whose files were kept with [`DiscardRetention::Latest`].
 pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
     [REPLACED, TRUNCATED].map(|prefix| dir.join(latest(prefix)))
 }
 
-/// Deletes the files that were kept with [`Retention::Latest`].
+/// Deletes the files that were kept with [`DiscardRetention::Latest`].
 ///
 /// # Errors
 /// Returns [`Error::Io`]. Some files may already have been deleted.

@@ -12,7 +12,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::discarded::{DiscardDirectory, REPLACED, Retention};
+use super::discarded::{DiscardDirectory, DiscardRetention, REPLACED};
 use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
 use super::snapshot::{self, SnapshotImage};
@@ -110,7 +110,7 @@ pub(super) fn commit(disk: &dyn Disk, snap_dir: &Path, received: &ReceivedSnapsh
 /// Completes a committed installation, resuming it if it was interrupted. Returns the zxid of the installed snapshot,
 /// or `None` if no installation was pending.
 pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
-    finish_with(disk, snap_dir, log_dir, Retention::Permanent)
+    finish_with(disk, snap_dir, log_dir, DiscardRetention::Permanent)
 }
 
 /// Like [`finish`], for a caller that knows whether the old files may be the only copy of some writes.
@@ -118,7 +118,7 @@ pub(super) fn finish_with(
     disk: &dyn Disk,
     snap_dir: &Path,
     log_dir: &Path,
-    retention: Retention,
+    retention: DiscardRetention,
 ) -> Result<Option<Zxid>, Error> {
     let mut committed = install_files(disk, snap_dir)?;
     let Some((zxid, path)) = committed.pop() else {

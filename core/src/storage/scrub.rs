@@ -16,7 +16,7 @@ const COPY_BUFFER_BYTES: usize = 256 << 10;
 
 /// The files of a running server.
 #[derive(Debug, Clone)]
-pub struct ScrubbedFiles {
+pub struct ScrubTarget {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// The directory of the snapshots.
@@ -44,8 +44,8 @@ pub struct FileDamage {
     pub error: Error,
 }
 
-impl ScrubbedFiles {
-    /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubbedFiles::scrub`].
+impl ScrubTarget {
+    /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubTarget::scrub`].
     pub fn durable_zxids(&self, last: Zxid) -> Vec<Zxid> {
         let marks = Watermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
         marks.ends.into_iter().filter(|end| *end < last).chain([last]).collect()
@@ -205,7 +205,7 @@ mod tests {
     }
 
     /// Returns a directory with the files in `NEEDED`.
-    fn fixture() -> (MemDisk, ScrubbedFiles) {
+    fn fixture() -> (MemDisk, ScrubTarget) {
         let (disk, dir) = (MemDisk::new(), PathBuf::from("/d"));
         disk.create_dir_all(&dir).unwrap();
         let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
@@ -218,11 +218,11 @@ mod tests {
         }
         write_snapshot(&disk, Zxid::new(1, 2));
         let files =
-            ScrubbedFiles { disk: Arc::new(disk.clone()), snap_dir: dir.clone(), log_dir: dir, max_entry_bytes: 4096 };
+            ScrubTarget { disk: Arc::new(disk.clone()), snap_dir: dir.clone(), log_dir: dir, max_entry_bytes: 4096 };
         (disk, files)
     }
 
-    fn scrub(files: &ScrubbedFiles) -> Option<Box<FileDamage>> {
+    fn scrub(files: &ScrubTarget) -> Option<Box<FileDamage>> {
         files.scrub(&DURABLE, &mut Budget(u64::MAX)).err()
     }
 

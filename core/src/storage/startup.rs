@@ -28,7 +28,7 @@ const SALVAGE_DIR: &str = "salvage";
 
 /// Options for [`start`].
 #[derive(Debug, Clone, Default)]
-pub struct StartOptions {
+pub struct StorageStartOptions {
     /// Whether the server is an ensemble member, as opposed to a standalone server.
     pub is_member: bool,
     /// Whether an empty directory may belong to a new member (`db.autocreate`).
@@ -85,7 +85,7 @@ pub fn start(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
-    options: &StartOptions,
+    options: &StorageStartOptions,
 ) -> Result<StartedStorage, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
     let startup = Startup { disk, snap_dir, log_dir, options };
@@ -109,7 +109,7 @@ struct Startup<'a> {
     disk: &'a Arc<dyn Disk>,
     snap_dir: &'a Path,
     log_dir: &'a Path,
-    options: &'a StartOptions,
+    options: &'a StorageStartOptions,
 }
 
 impl Startup<'_> {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay};
-use super::discarded::{DiscardDirectory, Retention, TRUNCATED};
+use super::discarded::{DiscardDirectory, DiscardRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
 use super::watermarks::WatermarkWriter;
 use super::{
@@ -44,7 +44,7 @@ pub struct DurableStore {
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
     /// epoch files before the first write, which could remove that evidence.
     unrecorded_loss: Option<u32>,
-    retention: Retention,
+    retention: DiscardRetention,
     stopped: bool,
 }
 
@@ -63,7 +63,7 @@ impl DurableStore {
             log,
             watermarks: None,
             unrecorded_loss: None,
-            retention: Retention::Permanent,
+            retention: DiscardRetention::Permanent,
             stopped: false,
         }
     }
@@ -74,8 +74,8 @@ impl DurableStore {
     }
 
     /// Sets how long later truncations and installations keep the data that they remove. The default is
-    /// [`Retention::Permanent`].
-    pub fn set_retention(&mut self, retention: Retention) {
+    /// [`DiscardRetention::Permanent`].
+    pub fn set_retention(&mut self, retention: DiscardRetention) {
         self.retention = retention;
     }
 

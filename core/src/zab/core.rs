@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::digests::TreeEvidence;
+use super::digests::TreeDigestEvidence;
 use super::epoch::{Epochs, NO_HISTORY};
 use super::members::MembershipState;
 use super::pending_writes::PendingDiskWrites;
@@ -28,7 +28,7 @@ pub(super) struct PeerCore {
     pub(super) oldest_snapshot: Zxid,
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
-    pub(super) tree: TreeEvidence,
+    pub(super) tree: TreeDigestEvidence,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
@@ -37,7 +37,7 @@ pub(super) struct PeerCore {
 impl PeerCore {
     pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: RecentLog) -> Self {
         PeerCore {
-            tree: TreeEvidence { is_copy: config.is_unconfirmed_copy, ..TreeEvidence::default() },
+            tree: TreeDigestEvidence { is_copy: config.is_unconfirmed_copy, ..TreeDigestEvidence::default() },
             config,
             members,
             epochs,
@@ -111,7 +111,7 @@ impl PeerCore {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);
-        self.tree = TreeEvidence { is_copy: true, ..TreeEvidence::default() };
+        self.tree = TreeDigestEvidence { is_copy: true, ..TreeDigestEvidence::default() };
         if self.config.compares_digests {
             self.emit(ZabOutput::UnconfirmedCopy(true));
         }

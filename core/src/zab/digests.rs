@@ -17,7 +17,7 @@ use crate::wire::quorum::{DigestVerdict, DigestVote};
 
 /// The evidence about this member's tree.
 #[derive(Debug, Default)]
-pub(super) struct TreeEvidence {
+pub(super) struct TreeDigestEvidence {
     /// Whether the tree comes from a leader's snapshot and has not been confirmed since.
     pub(super) is_copy: bool,
     /// Whether the tree failed to match a transaction's digest and has not been compared since.
@@ -26,7 +26,7 @@ pub(super) struct TreeEvidence {
     pub(super) disputes: BTreeSet<ServerId>,
 }
 
-impl TreeEvidence {
+impl TreeDigestEvidence {
     /// Records a verdict on this member's tree.
     pub(super) fn record(&mut self, verdict: DigestVerdict) {
         self.is_suspect &= verdict == DigestVerdict::NotCompared;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::core::PeerCore;
 use super::election::{ElectionVote, FastLeaderElection};
 use super::epoch::{EpochError, Epochs, MAX_EPOCH};
-use super::leader::{Leader, ReadRequest};
+use super::leader::{Leader, ReadIndexRequest};
 use super::learner::Learner;
 use super::members::MembershipState;
 use super::recent_log::RecentLog;
@@ -428,10 +428,10 @@ impl ZabPeer {
                 leader.on_no_history(&mut self.core, now_ms, link);
             }
             (RoleState::Leading(leader), ZabInput::AnswerSync { link }) => {
-                leader.request_read(&mut self.core, ReadRequest::Sync(link));
+                leader.request_read(&mut self.core, ReadIndexRequest::Sync(link));
             }
             (RoleState::Leading(leader), ZabInput::Probe) => {
-                leader.request_read(&mut self.core, ReadRequest::Probe(None));
+                leader.request_read(&mut self.core, ReadIndexRequest::Probe(None));
             }
             (RoleState::Leading(leader), ZabInput::TransferLeadership { to }) => leader.begin_transfer(&self.core, to),
             (RoleState::Learning(learner), ZabInput::Probe) => learner.probe(&mut self.core),

@@ -176,9 +176,9 @@ async fn only_connect_fails_if_the_session_to_resume_has_expired() {
 
 /// A connector that hands the server's end of each in-memory stream to the test.
 #[derive(Debug)]
-struct InMemory(tokio::sync::mpsc::UnboundedSender<DuplexStream>);
+struct InMemoryConnector(tokio::sync::mpsc::UnboundedSender<DuplexStream>);
 
-impl Connect for InMemory {
+impl Connect for InMemoryConnector {
     fn connect(&self, _host: HostPort) -> ConnectFuture {
         let (client_end, server_end) = tokio::io::duplex(1 << 16);
         self.0.send(server_end).unwrap();
@@ -189,7 +189,7 @@ impl Connect for InMemory {
 /// Returns a client in the test's runtime, and a function that accepts its next connection.
 fn in_memory() -> Result<(Client, impl AsyncFnMut() -> ScriptedConnection<DuplexStream>), Error> {
     let (sender, mut streams) = tokio::sync::mpsc::unbounded_channel();
-    let builder = Client::builder().hosts("one:1").connector(Arc::new(InMemory(sender)));
+    let builder = Client::builder().hosts("one:1").connector(Arc::new(InMemoryConnector(sender)));
     let accept = async move || {
         let mut connection = ScriptedConnection { stream: streams.recv().await.unwrap(), input: BytesMut::new() };
         connection.frame().await.unwrap();

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, DurableStore, Error, LocalHistory, MemDisk, RecoverOptions, StartOptions, StartedStorage, StoreOptions,
-    TxnLog, TxnLogOptions, snapshot,
+    self, Disk, DurableStore, Error, LocalHistory, MemDisk, RecoverOptions, StartedStorage, StorageStartOptions,
+    StoreOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
@@ -22,13 +22,13 @@ const LOGS: [&str; 3] = ["/logs/log.100000001", "/logs/log.200000001", "/logs/lo
 const LAST: Zxid = Zxid::new(3, 4);
 const INTACT: LocalHistory = LocalHistory::Intact { accepted: 3, current: 3 };
 
-fn options() -> StartOptions {
+fn options() -> StorageStartOptions {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
     let store = StoreOptions { log, recover: RecoverOptions::default() };
-    StartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
+    StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
-fn start_with(mem: &MemDisk, options: &StartOptions) -> Result<StartedStorage, Error> {
+fn start_with(mem: &MemDisk, options: &StorageStartOptions) -> Result<StartedStorage, Error> {
     storage::start(&shared(mem), Path::new(SNAP), Path::new(LOG), options)
 }
 
@@ -218,7 +218,7 @@ fn truncation_by_zookeeper_is_no_loss() {
 #[test]
 fn empty_member_is_trusted_only_if_it_is_declared_new() {
     let history = |mem: &MemDisk, autocreate, is_declared_new| {
-        start_with(mem, &StartOptions { autocreate, is_declared_new, ..options() }).unwrap().history
+        start_with(mem, &StorageStartOptions { autocreate, is_declared_new, ..options() }).unwrap().history
     };
     let mem = empty_disk();
     assert_eq!(history(&mem, true, false), LocalHistory::Unconfirmed);

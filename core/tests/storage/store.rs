@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoverOptions, RecoveredData, Retention, StoreOptions,
-    TxnLogOptions, purge_superseded, read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
+    DiscardRetention, Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoverOptions, RecoveredData,
+    StoreOptions, TxnLogOptions, purge_superseded, read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -251,7 +251,7 @@ fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
 fn only_the_latest_superseded_data_is_kept() {
     let mut fixture = StoreFixture::new(LOG);
     fixture.store.truncate(Zxid(11)).unwrap();
-    fixture.store.set_retention(Retention::Latest);
+    fixture.store.set_retention(DiscardRetention::Latest);
     for to in [10, 9] {
         fixture.store.truncate(Zxid(to)).unwrap();
         assert_eq!(logged(&fixture, &["/truncated.latest"]), [to + 1].into());

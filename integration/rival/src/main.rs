@@ -6,9 +6,9 @@ use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix, OwnedLockClient};
 
-struct Rival(Client);
+struct ZooKeeperClientContender(Client);
 
-impl Contender for Rival {
+impl Contender for ZooKeeperClientContender {
     type Held = OwnedLockClient;
 
     async fn acquire(&self, path: &str) -> TestResult<OwnedLockClient> {
@@ -36,7 +36,7 @@ async fn main() -> TestResult {
     };
     let mut crowd = Vec::new();
     for _ in 0..contenders.parse::<usize>()? {
-        crowd.push(Rival(Client::connector().with_session_timeout(SESSION_TIMEOUT).connect(hosts).await?));
+        crowd.push(ZooKeeperClientContender(Client::connector().with_session_timeout(SESSION_TIMEOUT).connect(hosts).await?));
     }
     contenders::serve(crowd).await
 }

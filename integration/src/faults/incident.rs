@@ -36,7 +36,7 @@ pub enum Incident {
 
 /// Three members and their clients. Dropping it ends the incident and stops the members.
 #[derive(Debug)]
-pub struct IncidentScene {
+pub struct IncidentFixture {
     /// Runs the clients.
     runtime: Runtime,
     strace: Option<KillOnDrop>,
@@ -46,13 +46,13 @@ pub struct IncidentScene {
     pub console: AdminPort,
 }
 
-impl IncidentScene {
+impl IncidentFixture {
     /// Starts the members, and six clients that each read and write a znode of their own.
     pub fn start() -> TestResult<Self> {
         let (builder, [console, ..]) = http::three_members()?;
         // The dynamic configuration lists the client ports, so one member's address is enough to find the others.
         let ensemble = builder.dynamic().set("skipACL", "no").set("console.writable", "true").start()?;
-        let scene = IncidentScene { runtime: Runtime::new()?, strace: None, ensemble, console };
+        let scene = IncidentFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
         scene.runtime.block_on(async {
             let admin = scene.connect(1, "deploy").await?;
             for path in ["/app", "/app/workers", POLLED_PATH, WATCHED_PATH] {

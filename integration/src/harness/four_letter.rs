@@ -39,7 +39,7 @@ pub fn counter(mntr: &str, name: &str) -> io::Result<u64> {
 
 /// The state of a server that is serving requests, as reported by `srvr`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServerHealth {
+pub struct SrvrStatus {
     /// `leader`, `follower`, `observer`, `standalone` or `read-only`.
     pub mode: String,
     /// The last applied transaction.
@@ -48,12 +48,12 @@ pub struct ServerHealth {
     pub znodes: u64,
 }
 
-impl ServerHealth {
+impl SrvrStatus {
     /// Parses a response to `srvr`. Returns `None` if the server is not serving requests.
     pub fn parse(srvr: &str) -> Option<Self> {
         let value = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         let zxid = i64::from_str_radix(value("Zxid")?.strip_prefix("0x")?, 16).ok()?;
-        Some(ServerHealth {
+        Some(SrvrStatus {
             mode: value("Mode")?.to_owned(),
             zxid: Zxid(zxid),
             znodes: value("Node count")?.parse().ok()?,

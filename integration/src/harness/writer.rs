@@ -40,14 +40,14 @@ pub struct VerifyingWriter {
     parent: String,
     payloads_used: u64,
     created: BTreeMap<String, ObservedWriteOutcome>,
-    counter: ExpectedVersion,
+    counter: SetDataTally,
     meter: Arc<DowntimeMeter>,
 }
 
 /// The expected state of a znode that only this writer sets, without a version check. The znode's version counts the
 /// writes that were applied.
 #[derive(Debug, Default)]
-struct ExpectedVersion {
+struct SetDataTally {
     /// The znode's version at the last check, when no write was in flight.
     checked_version: i32,
     acknowledged: i32,
@@ -68,7 +68,7 @@ impl VerifyingWriter {
         client.create(&format!("{root}/alive"), "", CreateMode::Ephemeral).await?;
         client.create(&format!("{root}/counter"), "", CreateMode::Persistent).await?;
         let parent = root.clone();
-        let (created, counter, meter) = (BTreeMap::new(), ExpectedVersion::default(), Arc::default());
+        let (created, counter, meter) = (BTreeMap::new(), SetDataTally::default(), Arc::default());
         Ok(Self { session: client.session_id(), client, root, parent, payloads_used: 0, created, counter, meter })
     }
 
@@ -161,7 +161,7 @@ impl VerifyingWriter {
         let max = min + self.counter.unknown;
         let violation = (stat.version < min || stat.version > max)
             .then(|| format!("{}/counter has version {}, expected {min}..={max}", self.root, stat.version));
-        self.counter = ExpectedVersion { checked_version: stat.version, ..ExpectedVersion::default() };
+        self.counter = SetDataTally { checked_version: stat.version, ..SetDataTally::default() };
         Ok(violation)
     }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::RunError;
 use crate::processes::Processes;
-use crate::session::Doubt;
+use crate::session::StopDeadline;
 use crate::signals::{Signals, is_shutdown};
 use crate::watchdog::{Watchdog, pid_of};
 
@@ -201,7 +201,7 @@ impl Job {
     pub(crate) async fn supervise(
         &mut self,
         signals: &mut Signals,
-        doubt: impl Future<Output = Doubt>,
+        doubt: impl Future<Output = StopDeadline>,
     ) -> Result<JobEnd, RunError> {
         let doubt = tokio::select! {
             biased;

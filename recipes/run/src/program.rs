@@ -123,14 +123,14 @@ enum TaskCommand {
     #[command(after_help = SUBMIT_HELP)]
     Submit(tasks::SubmitOptions),
     /// Wait for tasks, print their outputs, and delete them
-    Result(tasks::NamedTasks),
+    Result(tasks::TaskNameOptions),
     /// List the tasks: name, kind and state
     Tasks(tasks::ListOptions),
     /// Cancel tasks, and stop their running commands
-    Cancel(tasks::NamedTasks),
+    Cancel(tasks::TaskNameOptions),
     /// Submit failed tasks again, and print the names of the new tasks
     #[command(after_help = REQUEUE_HELP)]
-    Requeue(tasks::NamedTasks),
+    Requeue(tasks::TaskNameOptions),
 }
 
 /// Parses the command line, runs the subcommand, and returns the exit code of the process.

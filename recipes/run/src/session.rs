@@ -94,7 +94,7 @@ impl ConnectOptions {
 }
 
 /// The reason why a command must stop, and the time by which it must be dead.
-pub(crate) struct Doubt {
+pub(crate) struct StopDeadline {
     pub(crate) reason: String,
     pub(crate) kill_at: Instant,
 }
@@ -123,20 +123,20 @@ impl Session {
     }
 
     /// Resolves when the session may be about to expire.
-    pub(crate) async fn doubt(&self) -> Doubt {
+    pub(crate) async fn doubt(&self) -> StopDeadline {
         while Instant::now() < self.deadline(TERM_PERCENT) {
             sleep_until(self.deadline(TERM_PERCENT)).await;
         }
         let reason = "the session was not confirmed for half of its timeout".to_owned();
-        Doubt { reason, kill_at: self.deadline(KILL_PERCENT) }
+        StopDeadline { reason, kill_at: self.deadline(KILL_PERCENT) }
     }
 
     /// Resolves when the session may be about to expire, or a guard is `lost`.
-    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> Doubt {
+    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> StopDeadline {
         tokio::select! {
             biased;
             // Another process may already hold the resource, so there is no time for a graceful shutdown.
-            loss = lost => Doubt { reason: loss.to_string(), kill_at: Instant::now() },
+            loss = lost => StopDeadline { reason: loss.to_string(), kill_at: Instant::now() },
             doubt = self.doubt() => doubt,
         }
     }

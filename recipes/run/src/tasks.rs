@@ -79,7 +79,7 @@ pub(crate) struct ListOptions {
 
 /// The options of the subcommands that act on existing tasks.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NamedTasks {
+pub(crate) struct TaskNameOptions {
     /// Task names, as printed by `submit` or `tasks`
     #[arg(required = true, value_name = "TASK")]
     names: Vec<String>,
@@ -159,7 +159,7 @@ async fn explain_wait(options: &SubmitOptions, tasks: &TaskClient) -> Outcome {
     pending().await
 }
 
-pub(crate) async fn result(options: &NamedTasks, client: &Client) -> Outcome {
+pub(crate) async fn result(options: &TaskNameOptions, client: &Client) -> Outcome {
     print_outputs(options.cluster.tasks(client).attach_all_raw(options.names.clone()).await?).await
 }
 
@@ -193,7 +193,7 @@ pub(crate) async fn list(options: &ListOptions, client: &Client) -> Outcome {
     Ok(0)
 }
 
-pub(crate) async fn cancel(options: &NamedTasks, client: &Client) -> Outcome {
+pub(crate) async fn cancel(options: &TaskNameOptions, client: &Client) -> Outcome {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         if !tasks.attach_raw(name).await?.cancel().await? {
@@ -204,7 +204,7 @@ pub(crate) async fn cancel(options: &NamedTasks, client: &Client) -> Outcome {
     Ok(code)
 }
 
-pub(crate) async fn requeue(options: &NamedTasks, client: &Client) -> Outcome {
+pub(crate) async fn requeue(options: &TaskNameOptions, client: &Client) -> Outcome {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         match tasks.requeue_raw(name).await {

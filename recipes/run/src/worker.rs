@@ -66,8 +66,12 @@ pub(crate) async fn worker(options: &WorkerOptions, session: &Session, signals: 
     }
     let (failures, mut failed) = mpsc::channel(1);
     let stop = Arc::new(Notify::new());
-    let executor =
-        Executor { command: options.command.clone(), session: session.clone(), failures, stop: Arc::clone(&stop) };
+    let executor = TaskCommandRunner {
+        command: options.command.clone(),
+        session: session.clone(),
+        failures,
+        stop: Arc::clone(&stop),
+    };
     let worker = worker
         .concurrency(options.concurrency.get())
         .grace_period(options.grace_period)
@@ -105,7 +109,7 @@ async fn run_until_signal(
 
 /// The state that the attempts of a worker share.
 #[derive(Clone)]
-struct Executor {
+struct TaskCommandRunner {
     command: CommandLine,
     session: Session,
     /// Reports that the command cannot be started. A clone exists for as long as a command runs.
@@ -114,7 +118,7 @@ struct Executor {
     stop: Arc<Notify>,
 }
 
-impl Executor {
+impl TaskCommandRunner {
     /// Runs one attempt. The worker drops this future to cancel the attempt, so the command has a task of its own,
     /// which can still stop it gracefully.
     #[expect(clippy::disallowed_methods, reason = "`worker` waits until the task has dropped `failures`")]

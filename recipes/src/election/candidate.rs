@@ -11,7 +11,7 @@ use crate::guard::held::HoldOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
-use crate::wait_queue::queue::{QueueEntry, WaitQueue};
+use crate::wait_queue::queue::{WaitQueue, WaitQueueEntry};
 
 /// The naming scheme for an election's znodes. All candidates in an election must use the same profile.
 ///
@@ -77,7 +77,7 @@ impl CandidateOptions {
 
     /// Joins the end of the wait queue. If `resume` is set, reuses this session's existing entry instead, if there is
     /// one. `client` must be bound to a session.
-    pub(super) async fn enqueue(&self, client: &Client) -> Result<QueueEntry, Error> {
+    pub(super) async fn enqueue(&self, client: &Client) -> Result<WaitQueueEntry, Error> {
         let queue = WaitQueue {
             client: client.clone(),
             directory: self.path.clone(),

@@ -13,7 +13,7 @@ use crate::reliable_write::protected::NamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::list;
-use crate::wait_queue::queue::QueueEntry;
+use crate::wait_queue::queue::WaitQueueEntry;
 use crate::wait_queue::replacement::ReplacementNode;
 
 impl LockBuilder {
@@ -99,7 +99,8 @@ impl LockBuilder {
             }
             debug!(path = replacement.path(), owner, "reclaimed");
             let (node, node_loss) = replacement.watch().await?;
-            let mut entry = QueueEntry::new(client, self.naming.clone(), (node, node_loss, None), hold_options.recipe);
+            let mut entry =
+                WaitQueueEntry::new(client, self.naming.clone(), (node, node_loss, None), hold_options.recipe);
             entry.wait_turn().await?;
             return Ok(Some(LockGuard::new(entry.into_held(hold_options).with_token(old.token))));
         }

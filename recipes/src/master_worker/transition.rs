@@ -44,14 +44,14 @@ pub(super) struct Assignment {
 
 /// The end of an assignment, ready to be written.
 #[derive(Debug)]
-pub(super) struct Transition {
+pub(super) struct AssignmentEnd {
     assignment: Assignment,
-    ending: Ending,
+    ending: AssignmentOutcome,
     ops: Vec<Op>,
 }
 
 #[derive(Debug)]
-enum Ending {
+enum AssignmentOutcome {
     Done(Bytes),
     Retry,
     HandBack,
@@ -64,9 +64,9 @@ enum Ending {
 
 impl Assignment {
     /// Ends the assignment with the result of its handler.
-    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> Transition {
+    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> AssignmentEnd {
         let error = match result {
-            Ok(output) => return self.end(paths, Ending::Done(output)),
+            Ok(output) => return self.end(paths, AssignmentOutcome::Done(output)),
             Err(error) => error,
         };
         let TaskRecord { history, options, .. } = &mut self.record;
@@ -74,17 +74,17 @@ impl Assignment {
         history.set_error(&self.worker, error.message());
         let delay = options.retry.next_delay(history.failures, &error);
         options.delay = delay.unwrap_or_default();
-        self.end(paths, if delay.is_some() { Ending::Retry } else { Ending::DeadLetter })
+        self.end(paths, if delay.is_some() { AssignmentOutcome::Retry } else { AssignmentOutcome::DeadLetter })
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> Transition {
+    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> AssignmentEnd {
         self.record.options.delay = Duration::ZERO;
-        self.end(paths, Ending::HandBack)
+        self.end(paths, AssignmentOutcome::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> Transition {
+    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> AssignmentEnd {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -98,7 +98,8 @@ impl Assignment {
         options.delay = Duration::ZERO;
         let is_exhausted = is_failure && history.failures >= max_attempts;
         let inbox = paths.inbox(&self.worker);
-        let mut transition = self.end(paths, if is_exhausted { Ending::DeadLetter } else { Ending::Retry });
+        let mut transition =
+            self.end(paths, if is_exhausted { AssignmentOutcome::DeadLetter } else { AssignmentOutcome::Retry });
         if !was_alone {
             // The inbox may be emptied in several multis, or by several masters. Its `mzxid` shows that the last
             // remaining assignment was not alone either.
@@ -107,43 +108,43 @@ impl Assignment {
         transition
     }
 
-    fn end(self, paths: &ClusterPaths, ending: Ending) -> Transition {
+    fn end(self, paths: &ClusterPaths, ending: AssignmentOutcome) -> AssignmentEnd {
         let ops = self.ops(paths, &ending);
-        Transition { assignment: self, ending, ops }
+        AssignmentEnd { assignment: self, ending, ops }
     }
 
-    fn ops(&self, paths: &ClusterPaths, ending: &Ending) -> Vec<Op> {
+    fn ops(&self, paths: &ClusterPaths, ending: &AssignmentOutcome) -> Vec<Op> {
         let Assignment { worker, task, record, .. } = self;
         let (version, unassign) = (Version::Is(self.version), Op::Delete(paths.assignment(worker, task)));
         let (worker, attempts) = (worker.clone(), self.attempts(ending));
         let status = match ending {
-            Ending::Unassign => return vec![unassign],
-            Ending::Retry | Ending::HandBack => {
+            AssignmentOutcome::Unassign => return vec![unassign],
+            AssignmentOutcome::Retry | AssignmentOutcome::HandBack => {
                 return vec![Op::Set(paths.task(task), record.encode(), version), unassign];
             }
-            Ending::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
-            Ending::DeadLetter | Ending::Fail => {
+            AssignmentOutcome::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
+            AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
                 StatusRecord::Failed { worker, attempts, message: record.history.error.clone().unwrap_or_default() }
             }
         };
         let mut ops =
             vec![Op::Check(paths.task(task), version), Op::Create(paths.status(task), status.encode()), unassign];
-        if matches!(ending, Ending::DeadLetter) {
+        if matches!(ending, AssignmentOutcome::DeadLetter) {
             ops.push(Op::Create(paths.dead_letter(task), record.encode()));
         }
         ops
     }
 
-    fn attempts(&self, ending: &Ending) -> u32 {
-        self.record.history.attempts().saturating_add(u32::from(matches!(ending, Ending::Done(_))))
+    fn attempts(&self, ending: &AssignmentOutcome) -> u32 {
+        self.record.history.attempts().saturating_add(u32::from(matches!(ending, AssignmentOutcome::Done(_))))
     }
 }
 
-impl Transition {
+impl AssignmentEnd {
     /// Removes the assignment of a task that is finished or deleted.
     pub(super) fn unassign(paths: &ClusterPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
-        Assignment { worker, task, version: 0, record: TaskRecord::default() }.end(paths, Ending::Unassign)
+        Assignment { worker, task, version: 0, record: TaskRecord::default() }.end(paths, AssignmentOutcome::Unassign)
     }
 
     pub(super) fn ops(&self) -> &[Op] {
@@ -152,29 +153,31 @@ impl Transition {
 
     /// Returns `true` if the transition writes the task's status.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self.ending, Ending::Done(_) | Ending::DeadLetter | Ending::Fail)
+        matches!(self.ending, AssignmentOutcome::Done(_) | AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail)
     }
 
     /// Returns `true` if the transition records how an attempt ended.
     pub(super) fn ends_attempt(&self) -> bool {
-        !matches!(self.ending, Ending::HandBack | Ending::Unassign)
+        !matches!(self.ending, AssignmentOutcome::HandBack | AssignmentOutcome::Unassign)
     }
 
     /// Replaces a transition that is too large for a request with a smaller one.
     pub(super) fn shrink(&mut self, paths: &ClusterPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
         *self = match &self.ending {
-            Ending::Done(output) => {
+            AssignmentOutcome::Done(output) => {
                 let message = format!("the output of {} bytes is too large: {limit}", output.len());
                 assignment.complete(paths, Err(HandlerError::permanent(message)))
             }
-            Ending::Retry | Ending::DeadLetter | Ending::Fail => {
+            AssignmentOutcome::Retry | AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
                 let history = &mut assignment.record.history;
                 let error = history.error.take().unwrap_or_default();
                 history.set_error(&assignment.worker, &format!("{error} (the task is too large to keep: {limit})"));
-                assignment.end(paths, Ending::Fail)
+                assignment.end(paths, AssignmentOutcome::Fail)
             }
-            Ending::HandBack | Ending::Unassign => assignment.end(paths, Ending::Unassign),
+            AssignmentOutcome::HandBack | AssignmentOutcome::Unassign => {
+                assignment.end(paths, AssignmentOutcome::Unassign)
+            }
         };
     }
 
@@ -183,13 +186,13 @@ impl Transition {
         let Assignment { worker, task, record, .. } = &self.assignment;
         let (attempts, error) = (self.assignment.attempts(&self.ending), record.history.error.as_deref());
         match self.ending {
-            Ending::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
-            Ending::DeadLetter | Ending::Fail => {
+            AssignmentOutcome::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
+            AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
                 warn!(task, worker, attempts, error, "task failed and will not be retried");
                 metrics::task_attempts(&record.kind, "failed", attempts);
             }
-            Ending::Retry => debug!(task, worker, attempts, error, "task will be retried"),
-            Ending::HandBack | Ending::Unassign => debug!(task, worker, "assignment removed"),
+            AssignmentOutcome::Retry => debug!(task, worker, attempts, error, "task will be retried"),
+            AssignmentOutcome::HandBack | AssignmentOutcome::Unassign => debug!(task, worker, "assignment removed"),
         }
     }
 }

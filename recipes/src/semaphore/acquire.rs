@@ -15,7 +15,7 @@ use crate::common::paths::check_path;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
-use crate::wait_queue::queue::{LEASES, QueueEntry};
+use crate::wait_queue::queue::{LEASES, WaitQueueEntry};
 use crate::wait_queue::ticket::Ticket;
 
 /// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
@@ -119,7 +119,7 @@ impl PermitBuilder {
         self.request().wait(entry).await
     }
 
-    async fn join_queue(&self) -> Result<QueueEntry, Error> {
+    async fn join_queue(&self) -> Result<WaitQueueEntry, Error> {
         let locks = AcquireOptions { path: path::join(&self.options.path, LOCKS), ..self.options.clone() };
         let entry = locks.enqueue(LockNaming::Curator).await?;
         let SemaphoreLimit::Fixed(permits) = self.permits else { return Ok(entry) };

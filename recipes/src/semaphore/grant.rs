@@ -19,7 +19,7 @@ use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of};
-use crate::wait_queue::queue::{QueueEntry, contenders, lease_number};
+use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
 pub(super) struct PermitRequest {
@@ -33,7 +33,7 @@ pub(super) struct PermitRequest {
 
 impl PermitRequest {
     /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
-    pub(super) async fn wait(self, mut entry: QueueEntry) -> Result<SemaphorePermit, Error> {
+    pub(super) async fn wait(self, mut entry: WaitQueueEntry) -> Result<SemaphorePermit, Error> {
         entry.wait_turn().await?;
         let span = debug_span!("semaphore.wait", path = entry.path());
         let watch = self.wait_until_available(&mut entry).instrument(span).await?;
@@ -52,7 +52,7 @@ impl PermitRequest {
 
     /// Waits until enough permits are free, and returns the child watch on the leases. Only the head of the queue calls
     /// this, so a release wakes one waiter.
-    async fn wait_until_available(&self, entry: &mut QueueEntry) -> Result<OneshotWatch, Error> {
+    async fn wait_until_available(&self, entry: &mut WaitQueueEntry) -> Result<OneshotWatch, Error> {
         let client = entry.client().clone();
         loop {
             let limit = permits::read(&client, &self.permits).await?;
@@ -100,14 +100,14 @@ impl PermitRequest {
 /// An attempt to take the permits of one request.
 pub(super) struct PermitGrantAttempt {
     client: Client,
-    entry: QueueEntry,
+    entry: WaitQueueEntry,
     request: PermitRequest,
     /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
     leases: Vec<(String, CleanupGuard)>,
 }
 
 impl PermitGrantAttempt {
-    pub(super) fn new(entry: QueueEntry, request: PermitRequest) -> Self {
+    pub(super) fn new(entry: WaitQueueEntry, request: PermitRequest) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
             let prefix = LeaseNaming.prefix(random::guid());

@@ -38,9 +38,9 @@ struct CallerQueueState<Q, R> {
 type WorkerKey = (String, String, String);
 
 /// A session's running workers, stored as a client extension.
-struct WorkerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningWorker<Q, R>>>);
+struct CombinerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningCombiner<Q, R>>>);
 
-struct RunningWorker<Q, R> {
+struct RunningCombiner<Q, R> {
     queue: Arc<CallerQueue<Q, R>>,
     /// The number of calls that have not returned, including answered ones.
     calls: usize,
@@ -50,7 +50,7 @@ struct RunningWorker<Q, R> {
 
 /// Removes a call from its queue on drop.
 struct PendingCall<Q, R> {
-    registry: Arc<WorkerRegistry<Q, R>>,
+    registry: Arc<CombinerRegistry<Q, R>>,
     key: WorkerKey,
     queue: Arc<CallerQueue<Q, R>>,
     id: CallerId,
@@ -77,7 +77,7 @@ where
         // This request fails with the error that ended the session.
         client.exists(path).await?;
     }
-    let registry = client.extension(|| WorkerRegistry::<Q, R>(Mutex::default()));
+    let registry = client.extension(|| CombinerRegistry::<Q, R>(Mutex::default()));
     let key = (client.complete_path("/"), path.to_owned(), options);
     let mut stopped = None;
     let queue = {
@@ -85,7 +85,7 @@ where
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
-            RunningWorker { queue: Arc::new(CallerQueue::new()), calls: 0, _stop: stop }
+            RunningCombiner { queue: Arc::new(CallerQueue::new()), calls: 0, _stop: stop }
         });
         worker.calls += 1;
         Arc::clone(&worker.queue)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
-use super::queue::{QueueEntry, WaitQueue};
+use super::queue::{WaitQueue, WaitQueueEntry};
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::{HeldResource, HoldOptions};
 use crate::reliable_write::parents::ParentPolicy;
@@ -55,12 +55,12 @@ impl AcquireOptions {
     }
 
     /// Joins the wait queue.
-    pub(crate) async fn enqueue(&self, naming: impl NamingScheme + Clone) -> Result<QueueEntry, Error> {
+    pub(crate) async fn enqueue(&self, naming: impl NamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
         let naming = &naming;
         self.across_sessions(|options| async move { options.enqueue_once(naming.clone()).await }).await
     }
 
-    async fn enqueue_once(&self, naming: impl NamingScheme + Clone) -> Result<QueueEntry, Error> {
+    async fn enqueue_once(&self, naming: impl NamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let (directory, payload) = (self.path.clone(), self.payload.clone());
         let parents = self.parents.unwrap_or_else(|| naming.parents());

@@ -37,7 +37,7 @@ pub(crate) struct WaitQueue<N = LockNaming> {
 
 /// One contender's znode in a wait queue. Dropping it deletes the znode, unless it belongs to a durable lock that is
 /// being reclaimed.
-pub(crate) struct QueueEntry {
+pub(crate) struct WaitQueueEntry {
     client: Client,
     directory: String,
     naming: Box<dyn NamingScheme>,
@@ -64,13 +64,13 @@ struct Predecessors {
 
 impl<N: NamingScheme + Clone> WaitQueue<N> {
     /// Joins the queue with an ephemeral znode. See [`WaitQueue::enqueue_as`].
-    pub(crate) async fn enqueue(&self) -> Result<QueueEntry, Error> {
+    pub(crate) async fn enqueue(&self) -> Result<WaitQueueEntry, Error> {
         self.enqueue_as(CreateMode::EphemeralSequential).await
     }
 
     /// Joins the end of the queue with a znode of the given `mode`. Dropping the future at any point leaves no znode
     /// behind.
-    pub(crate) async fn enqueue_as(&self, mode: CreateMode) -> Result<QueueEntry, Error> {
+    pub(crate) async fn enqueue_as(&self, mode: CreateMode) -> Result<WaitQueueEntry, Error> {
         let since = Instant::now();
         let _wait_label = wait_label(&self.client, self.recipe, &self.directory);
         // Use a new GUID per attempt, so that a leftover from an earlier attempt is never mistaken for this one's
@@ -93,7 +93,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
     }
 
     /// Finds this session's existing entry with the same payload, for a restarted process that has resumed its session.
-    pub(crate) async fn resume(&self) -> Result<Option<QueueEntry>, Error> {
+    pub(crate) async fn resume(&self) -> Result<Option<WaitQueueEntry>, Error> {
         // Sync first: if a lagging server hid the old entry, the caller would create a new one and wait behind itself.
         until_answered(|| self.client.sync(&self.directory)).await?;
         let names = children_or_empty(&self.client, &self.directory).await?;
@@ -115,9 +115,9 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
         Ok(None)
     }
 
-    fn new_entry(&self, node: OwnedNode, cleanup: CleanupGuard) -> QueueEntry {
+    fn new_entry(&self, node: OwnedNode, cleanup: CleanupGuard) -> WaitQueueEntry {
         let node_loss = watch_node_lazily(&self.client, &node);
-        QueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
+        WaitQueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
     }
 
     async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut CleanupGuard) -> Result<OwnedNode, Error> {
@@ -146,7 +146,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
     }
 }
 
-impl QueueEntry {
+impl WaitQueueEntry {
     /// Wraps an existing contender znode. If `cleanup` is `None`, the znode is durable and is not deleted on drop until
     /// it becomes the holder.
     pub(crate) fn new(
@@ -157,7 +157,17 @@ impl QueueEntry {
     ) -> Self {
         let directory = path::parent(&node.path).to_owned();
         let (wait_label, since) = (wait_label(&client, recipe, &directory), Instant::now());
-        QueueEntry { client, directory, naming: Box::new(naming), node, node_loss, cleanup, recipe, wait_label, since }
+        WaitQueueEntry {
+            client,
+            directory,
+            naming: Box::new(naming),
+            node,
+            node_loss,
+            cleanup,
+            recipe,
+            wait_label,
+            since,
+        }
     }
 
     pub(crate) fn path(&self) -> &str {
@@ -180,7 +190,7 @@ impl QueueEntry {
         self.wait_turn_with_progress(|_| {}).await
     }
 
-    /// Like [`QueueEntry::wait_turn`], but calls `on_position` with the current position after each read of the queue.
+    /// Like [`WaitQueueEntry::wait_turn`], but calls `on_position` with the current position after each read of the queue.
     pub(crate) async fn wait_turn_with_progress(&mut self, on_position: impl Fn(usize)) -> Result<(), Error> {
         let mut must_wait = false;
         loop {
@@ -230,7 +240,7 @@ impl QueueEntry {
     /// Fails if the server rejects the delete. An ephemeral znode then remains until its session ends, and a durable
     /// znode remains indefinitely.
     pub(crate) async fn leave(self) -> Result<(), Error> {
-        let QueueEntry { client, node, node_loss, cleanup, .. } = self;
+        let WaitQueueEntry { client, node, node_loss, cleanup, .. } = self;
         let removal = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node)).finish_or_expire().await;
         // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
         drop(node_loss);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 
-use super::queue::QueueEntry;
+use super::queue::WaitQueueEntry;
 use crate::common::error::Error;
 use crate::guard::held::{HeldResource, HoldOptions};
 
@@ -22,17 +22,18 @@ use crate::guard::held::{HeldResource, HoldOptions};
 /// ```
 #[must_use = "dropping the ticket leaves the queue"]
 pub struct Ticket<G> {
-    entry: QueueEntry,
+    entry: WaitQueueEntry,
     acquire: AcquireFn<G>,
 }
 
 /// A function that waits on a queue entry and converts it into a guard.
-type AcquireFn<G> = Box<dyn FnOnce(QueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
+type AcquireFn<G> =
+    Box<dyn FnOnce(WaitQueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
 
 impl<G> Ticket<G> {
     /// Creates a ticket whose entry becomes the hold once no contender blocks it.
     pub(crate) fn new(
-        entry: QueueEntry,
+        entry: WaitQueueEntry,
         hold_options: HoldOptions,
         make_guard: impl FnOnce(HeldResource) -> G + Send + Sync + 'static,
     ) -> Self {
@@ -44,8 +45,8 @@ impl<G> Ticket<G> {
 
     /// Creates a ticket with a custom function for waiting and acquiring, as semaphores need.
     pub(crate) fn with_acquire_fn<F>(
-        entry: QueueEntry,
-        acquire: impl FnOnce(QueueEntry) -> F + Send + Sync + 'static,
+        entry: WaitQueueEntry,
+        acquire: impl FnOnce(WaitQueueEntry) -> F + Send + Sync + 'static,
     ) -> Self
     where
         F: Future<Output = Result<G, Error>> + Send + 'static,

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
 use super::http::{self, HttpOptions, OpenConnection};
-use super::{HistoryOptions, describe, read_backup};
+use super::{RestoreHistoryOptions, describe, read_backup};
 use crate::signals::SignalReceiver;
 
 /// Timeout for requests that transfer no data.
@@ -47,7 +47,7 @@ pub(super) struct UploadOptions {
 
 /// A server's response to the step `status`.
 #[derive(Debug, Deserialize)]
-struct ServerStatus {
+struct RestoreStatusResponse {
     server_id: Option<i64>,
     /// The ensemble's configuration, or `None` for a standalone server.
     members: Option<String>,
@@ -59,7 +59,7 @@ struct ServerStatus {
 
 pub(super) async fn run(
     file: &Path,
-    history: &HistoryOptions,
+    history: &RestoreHistoryOptions,
     options: &UploadOptions,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
@@ -92,8 +92,8 @@ pub(super) async fn run(
 impl UploadOptions {
     /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
     /// once the restore is complete.
-    async fn stage(&self, file: &Path, history: &HistoryOptions) -> Result<(Zxid, String), BackupCommandError> {
-        let HistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+    async fn stage(&self, file: &Path, history: &RestoreHistoryOptions) -> Result<(Zxid, String), BackupCommandError> {
+        let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
         for url in &self.server {
             statuses.push(self.status(url).await?);
@@ -149,7 +149,7 @@ impl UploadOptions {
         }
     }
 
-    async fn status(&self, url: &Uri) -> Result<ServerStatus, BackupCommandError> {
+    async fn status(&self, url: &Uri) -> Result<RestoreStatusResponse, BackupCommandError> {
         let (status, _) = self.send(url, "status", Bytes::new(), STEP_TIMEOUT).await?;
         serde_json::from_value(status)
             .map_err(|_| BackupCommandError::WrongServers(format!("{url} is not a Menagerie server")))
@@ -179,8 +179,8 @@ impl UploadOptions {
 }
 
 /// Checks that the servers are one standalone server, or the members of one ensemble. Returns the reason if not.
-fn check_members(statuses: &[ServerStatus], allow_missing: bool) -> Result<(), String> {
-    if let [ServerStatus { members: None, .. }] = statuses {
+fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Result<(), String> {
+    if let [RestoreStatusResponse { members: None, .. }] = statuses {
         return Ok(());
     }
     let configs = statuses.iter().map(|status| status.members.as_ref()?.parse::<EnsembleConfig>().ok());

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientBuilder, Error, State};
-use menagerie_core::inspect::activity::{HistoryPoint, MemberAddress, MemberReport};
+use menagerie_core::inspect::activity::{LoadHistoryPoint, MemberAddress, MemberReport};
 use menagerie_core::wire::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,7 +29,7 @@ pub(crate) struct EnsemblePoller {
     builder: ClientBuilder,
     uses_tls: bool,
     /// The named servers, followed by the discovered ones.
-    endpoints: Vec<Endpoint>,
+    endpoints: Vec<PolledServer>,
     /// The latest list of members that a server gave.
     membership: Vec<MemberAddress>,
     /// When the reports must include the history again. `None` if no history is wanted.
@@ -37,18 +37,18 @@ pub(crate) struct EnsemblePoller {
 }
 
 /// A client address, and the session on it.
-struct Endpoint {
+struct PolledServer {
     address: String,
     is_named: bool,
     /// The id of the member that answered last, or of the member that is configured with this address.
     id: Option<i64>,
     client: Result<Client, Error>,
-    history: Vec<HistoryPoint>,
+    history: Vec<LoadHistoryPoint>,
     status: Option<MemberStatus>,
 }
 
 /// The information that a session gives about its server.
-enum SessionAnswer {
+enum PollResponse {
     Menagerie(Box<MemberReport>),
     ZooKeeper { id: Option<i64>, members: Vec<MemberAddress> },
 }
@@ -60,7 +60,7 @@ impl EnsemblePoller {
         let builder = builder.dedicated_thread(false);
         let mut endpoints = Vec::new();
         for host in hosts {
-            let endpoint = Endpoint::connect(&builder, host.to_string(), None);
+            let endpoint = PolledServer::connect(&builder, host.to_string(), None);
             endpoint.client.as_ref().map_err(Error::clone)?;
             endpoints.push(endpoint);
         }
@@ -144,7 +144,7 @@ impl EnsemblePoller {
             if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == *address) {
                 endpoint.id.get_or_insert(id);
             } else if self.endpoints.iter().all(|endpoint| endpoint.id != Some(id)) {
-                self.endpoints.push(Endpoint::connect(&self.builder, address.clone(), Some(id)));
+                self.endpoints.push(PolledServer::connect(&self.builder, address.clone(), Some(id)));
             }
         }
         known
@@ -179,11 +179,11 @@ impl EnsemblePoller {
     }
 }
 
-impl Endpoint {
+impl PolledServer {
     /// Starts to connect to `address`. `id` is `None` for a server that the user named.
     fn connect(builder: &ClientBuilder, address: String, id: Option<i64>) -> Self {
         let client = builder.clone().hosts(&address).connect_lazily();
-        Endpoint { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
+        PolledServer { address, is_named: id.is_none(), id, client, history: Vec::new(), status: None }
     }
 }
 
@@ -208,7 +208,7 @@ async fn query(
     });
     let (answer, summary) = tokio::select! {
         answer = &mut session => match answer {
-            Ok(SessionAnswer::Menagerie(report)) => return reported(*report),
+            Ok(PollResponse::Menagerie(report)) => return reported(*report),
             other => (other, srvr.await),
         },
         summary = &mut srvr => match summary.as_ref().ok().cloned().map(SrvrSummary::check_writable) {
@@ -219,14 +219,14 @@ async fn query(
         },
     };
     match (answer, summary) {
-        (Ok(SessionAnswer::Menagerie(report)), _) => reported(*report),
+        (Ok(PollResponse::Menagerie(report)), _) => reported(*report),
         (_, Err(failure)) => {
             let role = if matches!(failure, SrvrFailure::NoAnswer(_) | SrvrFailure::Invalid) { DOWN } else { LOOKING };
             let problem = Some(failure.to_string());
             let reports_damage = matches!(failure, SrvrFailure::Damaged(_));
             (MemberStatus { role: role.to_owned(), problem, reports_damage, ..MemberStatus::default() }, Vec::new())
         }
-        (Ok(SessionAnswer::ZooKeeper { id, members }), Ok(summary)) => {
+        (Ok(PollResponse::ZooKeeper { id, members }), Ok(summary)) => {
             (MemberStatus { id, ..summarized(summary) }, members)
         }
         (Err(reason), Ok(summary)) => {
@@ -235,14 +235,14 @@ async fn query(
     }
 }
 
-async fn ask_session(client: &Client, with_history: bool) -> Result<SessionAnswer, String> {
+async fn ask_session(client: &Client, with_history: bool) -> Result<PollResponse, String> {
     // Calls made without a connection would pile up in the client's queue.
     if client.states().wait_for(State::is_connected).await == State::AuthFailed {
         return Err("authentication failed; check --login or --jaas".to_owned());
     }
     match client.member_report(with_history).await {
         Ok(json) => match MemberReport::from_json(&json) {
-            Ok(report) => Ok(SessionAnswer::Menagerie(Box::new(report))),
+            Ok(report) => Ok(PollResponse::Menagerie(Box::new(report))),
             Err(error) => Err(error.to_string()),
         },
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => {
@@ -250,7 +250,7 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<SessionAnswe
             // The top byte of a session id is the id of the server that created the session.
             let id = ensemble.members.keys().copied().find(|id| id & 0xff == (client.session_id() >> 56) & 0xff);
             let port = client.status().server.map(|address| address.port());
-            Ok(SessionAnswer::ZooKeeper { id, members: MemberAddress::list(&ensemble, id, port, port) })
+            Ok(PollResponse::ZooKeeper { id, members: MemberAddress::list(&ensemble, id, port, port) })
         }
         Err(error) => Err(error.to_string()),
     }

@@ -14,8 +14,8 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::members::{DOWN, EnsembleOptions, EnsemblePoller, MemberStatus};
 use crate::signals::SignalReceiver;
-use screen::Screen;
-use snapshot::{Snapshot, Window};
+use screen::TopViewState;
+use snapshot::{EnsembleOverview, RankingWindow};
 
 /// The exit codes. `menagerie cli` uses the same ones.
 const EXIT_FAILURE: u8 = 1;
@@ -43,8 +43,8 @@ pub(crate) struct TopOptions {
     timeout: u64,
 
     /// Rank clients, identities and paths over this period
-    #[arg(long, value_enum, default_value_t = Window::Short)]
-    window: Window,
+    #[arg(long, value_enum, default_value_t = RankingWindow::Short)]
+    window: RankingWindow,
 
     /// Print one JSON document on one line, and exit
     #[arg(long)]
@@ -92,7 +92,7 @@ async fn print(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Result<
     loop {
         ticks.tick().await;
         let members = poller.poll(Duration::from_millis(options.timeout)).await;
-        let snapshot = Snapshot::new(&members, options.window);
+        let snapshot = EnsembleOverview::new(&members, options.window);
         let text = if options.json { serde_json::to_string(&snapshot)? + "\n" } else { tables::plain_text(&snapshot) };
         io::stdout().write_all(text.as_bytes())?;
         if !options.follow {
@@ -127,7 +127,7 @@ async fn show_live(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Res
         }
     };
     let interact = async {
-        let (mut screen, mut members, mut events) = (Screen::new(options.window), Vec::new(), read_events());
+        let (mut screen, mut members, mut events) = (TopViewState::new(options.window), Vec::new(), read_events());
         loop {
             terminal.0.draw(|frame| screen.draw(frame, &members))?;
             tokio::select! {

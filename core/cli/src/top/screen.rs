@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use menagerie_core::inspect::activity::{HistoryPoint, MemberReport};
+use menagerie_core::inspect::activity::{LoadHistoryPoint, MemberReport};
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -10,7 +10,7 @@ use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
 
-use super::snapshot::{Snapshot, Window};
+use super::snapshot::{EnsembleOverview, RankingWindow};
 use super::tables::{NO_FINDINGS, RATE_COLUMNS, Tab};
 use crate::members::{self, MemberStatus, number};
 use crate::text::escape;
@@ -23,7 +23,7 @@ const MIN_TABLE_HEIGHT: usize = 7;
 const MAX_NOTES: usize = 2;
 
 /// A graph's title, its value in one member's history, and the function that combines the members' values.
-type Graph = (&'static str, fn(&HistoryPoint) -> f64, fn(f64, f64) -> f64);
+type Graph = (&'static str, fn(&LoadHistoryPoint) -> f64, fn(f64, f64) -> f64);
 
 const GRAPHS: [Graph; 4] = [
     ("requests/s", |point| point.reads_per_s + point.writes_per_s, |a, b| a + b),
@@ -33,21 +33,21 @@ const GRAPHS: [Graph; 4] = [
 ];
 
 /// The user's choices in the live view.
-pub(super) struct Screen {
+pub(super) struct TopViewState {
     /// An index into [`Tab::ALL`].
     tab: usize,
     /// An index into [`RATE_COLUMNS`].
     sort: Option<usize>,
-    window: Window,
+    window: RankingWindow,
     /// The number of rows that are scrolled out at the top.
     scroll: usize,
     shows_only_findings: bool,
     pub(super) is_paused: bool,
 }
 
-impl Screen {
-    pub(super) fn new(window: Window) -> Self {
-        Screen { tab: 0, sort: None, window, scroll: 0, shows_only_findings: false, is_paused: false }
+impl TopViewState {
+    pub(super) fn new(window: RankingWindow) -> Self {
+        TopViewState { tab: 0, sort: None, window, scroll: 0, shows_only_findings: false, is_paused: false }
     }
 
     /// Applies a key. Returns `Break` if the user quits.
@@ -62,7 +62,10 @@ impl Screen {
             KeyCode::Char('s') => {
                 self.sort = Some(self.sort.map_or(0, |sort| sort + 1)).filter(|sort| *sort < RATE_COLUMNS.len());
             }
-            KeyCode::Char('w') => self.window = if self.window == Window::Short { Window::Long } else { Window::Short },
+            KeyCode::Char('w') => {
+                self.window =
+                    if self.window == RankingWindow::Short { RankingWindow::Long } else { RankingWindow::Short }
+            }
             KeyCode::Char('f') => self.shows_only_findings ^= true,
             KeyCode::Down | KeyCode::Char('j') => self.scroll = scroll + 1,
             KeyCode::Up | KeyCode::Char('k') => self.scroll = scroll.saturating_sub(1),
@@ -82,7 +85,8 @@ impl Screen {
         if members.is_empty() {
             return;
         }
-        let (snapshot, width, height) = (Snapshot::new(members, self.window), body.width.into(), body.height.into());
+        let (snapshot, width, height) =
+            (EnsembleOverview::new(members, self.window), body.width.into(), body.height.into());
         let mut lines = finding_lines(&snapshot, width);
         if self.shows_only_findings {
             lines.extend(
@@ -113,13 +117,13 @@ impl Screen {
             0 => "connecting…".to_owned(),
             all => format!("{serving} of {all} members serving"),
         };
-        let window = if self.window == Window::Short { "5 s" } else { "5 min" };
+        let window = if self.window == RankingWindow::Short { "5 s" } else { "5 min" };
         let paused = if self.is_paused { " PAUSED " } else { "" };
         Line::from(vec!["menagerie top".bold(), format!("  {state}, ranked over {window}  ").into(), paused.reversed()])
     }
 
     /// Returns the tabs, and as much of the selected table as fits into `area`.
-    fn table_lines(&mut self, snapshot: &Snapshot<'_>, area: Rect) -> Vec<Line<'static>> {
+    fn table_lines(&mut self, snapshot: &EnsembleOverview<'_>, area: Rect) -> Vec<Line<'static>> {
         let tabs = Tab::ALL.iter().enumerate().map(|(index, tab)| {
             let label = Span::raw(format!(" {} {} ", index + 1, tab.title()));
             if index == self.tab { label.reversed() } else { label }
@@ -153,7 +157,7 @@ fn key_line() -> Line<'static> {
     keys.into_iter().flat_map(|(key, action)| [key.bold(), format!(" {action}   ").dim()]).collect()
 }
 
-fn finding_lines(snapshot: &Snapshot<'_>, width: usize) -> Vec<Line<'static>> {
+fn finding_lines(snapshot: &EnsembleOverview<'_>, width: usize) -> Vec<Line<'static>> {
     if snapshot.findings.is_empty() {
         return vec![Line::raw(NO_FINDINGS).green()];
     }
@@ -168,7 +172,7 @@ fn finding_lines(snapshot: &Snapshot<'_>, width: usize) -> Vec<Line<'static>> {
     lines
 }
 
-fn member_lines(snapshot: &Snapshot<'_>, width: usize) -> Vec<Line<'static>> {
+fn member_lines(snapshot: &EnsembleOverview<'_>, width: usize) -> Vec<Line<'static>> {
     let mut rows = members::table(snapshot.members).lines(width).into_iter().map(Line::raw);
     let mut lines: Vec<Line<'static>> = rows.next().map(Stylize::bold).into_iter().collect();
     lines.extend(rows.zip(snapshot.members).map(|(row, member)| {
@@ -239,7 +243,7 @@ mod tests {
             let (op, path) = ("getData".to_owned(), path.to_owned());
             report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
             report.short.clients.push(ClientActivity { client, rates, op, path: Some(path) });
-            report.history.push(HistoryPoint { reads_per_s: requests, ..HistoryPoint::default() });
+            report.history.push(LoadHistoryPoint { reads_per_s: requests, ..LoadHistoryPoint::default() });
             MemberStatus { address: Some(format!("zk{id}:2181")), ..MemberStatus::from_report(report) }
         });
         let down = MemberStatus {
@@ -254,7 +258,7 @@ mod tests {
 
     /// Returns the lines on the screen after `keys`, with runs of spaces collapsed.
     fn render(members: &[MemberStatus], keys: &str, width: u16, height: u16) -> Vec<String> {
-        let mut screen = Screen::new(Window::Short);
+        let mut screen = TopViewState::new(RankingWindow::Short);
         assert!(keys.chars().all(|key| screen.handle_key(KeyCode::Char(key).into()).is_continue()));
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame, members)).unwrap();
@@ -297,7 +301,10 @@ mod tests {
     #[test]
     fn text_from_peers_is_escaped() {
         let members = ensemble("/a\u{1b}[2J\u{202e}");
-        for text in [render(&members, "", 120, 40).join("\n"), plain_text(&Snapshot::new(&members, Window::Short))] {
+        for text in [
+            render(&members, "", 120, 40).join("\n"),
+            plain_text(&EnsembleOverview::new(&members, RankingWindow::Short)),
+        ] {
             assert!(text.contains(r"/a\u{1b}[2J\u{202e}") && !text.contains(['\u{1b}', '\u{202e}']), "{text}");
         }
     }

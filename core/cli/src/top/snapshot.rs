@@ -12,7 +12,7 @@ use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN};
 
 /// The period over which clients, identities and paths are ranked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
-pub(super) enum Window {
+pub(super) enum RankingWindow {
     #[value(name = "5s")]
     #[serde(rename = "5s")]
     Short,
@@ -23,44 +23,45 @@ pub(super) enum Window {
 
 /// The ensemble at one moment. Rankings are sorted by requests plus watch events.
 #[derive(Debug, Serialize)]
-pub(super) struct Snapshot<'a> {
+pub(super) struct EnsembleOverview<'a> {
     /// In milliseconds since the Unix epoch.
     time_ms: i64,
     pub(super) findings: Vec<Finding>,
     /// The reasons why the view is incomplete.
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [MemberStatus],
-    window: Window,
-    pub(super) clients: Vec<OnMember<&'a ClientActivity>>,
+    window: RankingWindow,
+    pub(super) clients: Vec<MemberReportEntry<&'a ClientActivity>>,
     pub(super) identities: Vec<IdentityActivity>,
     pub(super) paths: Vec<PathActivity>,
     /// Newest first.
-    pub(super) slow_requests: Vec<OnMember<&'a SlowRequest>>,
+    pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLock>,
 }
 
 /// An entry of one member's report.
 #[derive(Debug, Serialize)]
-pub(super) struct OnMember<T> {
+pub(super) struct MemberReportEntry<T> {
     pub(super) member: Option<i64>,
     #[serde(flatten)]
     pub(super) entry: T,
 }
 
-impl<'a> Snapshot<'a> {
-    pub(super) fn new(members: &'a [MemberStatus], window: Window) -> Self {
+impl<'a> EnsembleOverview<'a> {
+    pub(super) fn new(members: &'a [MemberStatus], window: RankingWindow) -> Self {
         let reports: Vec<&MemberReport> = members.iter().filter_map(|member| member.report.as_ref()).collect();
         let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&HeavyHitters>::new());
         for &report in &reports {
-            let (member, ranking) = (report.id, if window == Window::Short { &report.short } else { &report.long });
-            clients.extend(ranking.clients.iter().map(|entry| OnMember { member, entry }));
-            slow_requests.extend(report.slow_requests.iter().map(|entry| OnMember { member, entry }));
+            let (member, ranking) =
+                (report.id, if window == RankingWindow::Short { &report.short } else { &report.long });
+            clients.extend(ranking.clients.iter().map(|entry| MemberReportEntry { member, entry }));
+            slow_requests.extend(report.slow_requests.iter().map(|entry| MemberReportEntry { member, entry }));
             rankings.push(ranking);
         }
         clients.sort_by(|a, b| b.entry.rates.messages_per_s().total_cmp(&a.entry.rates.messages_per_s()));
         slow_requests.sort_by_key(|request| Reverse(request.entry.time_ms));
         let paths = rankings.iter().flat_map(|ranking| ranking.paths.iter().cloned()).collect();
-        Snapshot {
+        EnsembleOverview {
             time_ms: jiff::Timestamp::now().as_millisecond(),
             findings: diagnose(members),
             notes: notes(members, &reports),

@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use menagerie_core::inspect::activity::{LatencySplit, TrafficRates};
 use menagerie_core::inspect::text::duration;
 
-use super::snapshot::Snapshot;
+use super::snapshot::EnsembleOverview;
 use crate::members::{self, Column, TextTable, bytes, number};
 use crate::text::escape;
 
@@ -49,7 +49,7 @@ impl Tab {
     }
 
     /// Returns the table. Rankings are sorted by the column `sort` of [`RATE_COLUMNS`], or else by all messages.
-    pub(super) fn table(self, snapshot: &Snapshot<'_>, sort: Option<usize>) -> TextTable {
+    pub(super) fn table(self, snapshot: &EnsembleOverview<'_>, sort: Option<usize>) -> TextTable {
         match self {
             Tab::Clients => {
                 let columns = [
@@ -93,7 +93,7 @@ impl Tab {
 }
 
 /// Returns the findings, the member table, the notes, and the first `PLAIN_ROWS` rows of each tab that has rows.
-pub(super) fn plain_text(snapshot: &Snapshot<'_>) -> String {
+pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
     let mut text = if snapshot.findings.is_empty() { format!("{NO_FINDINGS}\n") } else { String::new() };
     // Writing to a `String` cannot fail.
     for finding in &snapshot.findings {
@@ -136,7 +136,7 @@ fn rate_values(rates: TrafficRates) -> [f64; 4] {
     [rates.requests_per_s, rates.watch_events_per_s, rates.writes_per_s, rates.bytes_per_s]
 }
 
-fn slow_requests(snapshot: &Snapshot<'_>) -> TextTable {
+fn slow_requests(snapshot: &EnsembleOverview<'_>) -> TextTable {
     let columns = vec![
         Column::text("TIME", 0),
         Column::number("MEMBER", 1),
@@ -171,7 +171,7 @@ fn slow_requests(snapshot: &Snapshot<'_>) -> TextTable {
     TextTable::new(columns, rows)
 }
 
-fn locks(snapshot: &Snapshot<'_>) -> TextTable {
+fn locks(snapshot: &EnsembleOverview<'_>) -> TextTable {
     let columns = vec![
         Column::text("LOCK", 0),
         Column::number("HELD", 0),

@@ -13,7 +13,7 @@ use crate::client::settings::SessionSettings;
 use crate::client::task::chain::SessionChain;
 use crate::client::task::executor::SessionExecutor;
 use crate::client::task::shared::NewSession;
-use crate::client::task::transport::{self, Renewal};
+use crate::client::task::transport::{self, SessionRenewalPolicy};
 use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
 
 #[cfg(feature = "tls")]
@@ -66,7 +66,7 @@ impl ClientBuilder {
         let wait = self.connect_timeout.unwrap_or(self.session_timeout);
         // If there is a session to resume, the servers are known to exist, so retry refused connections.
         let should_wait = self.waits_for_servers || self.resume.is_some();
-        let client = self.start(Renewal::OnceConnected)?;
+        let client = self.start(SessionRenewalPolicy::OnceConnected)?;
         let mut states = client.states();
         let session = async {
             tokio::select! {
@@ -131,11 +131,11 @@ impl ClientBuilder {
     /// Fails if the connect string is invalid, the certificates cannot be loaded, there is no current tokio runtime, or
     /// the [dedicated thread](Self::dedicated_thread) cannot be spawned.
     pub fn connect_lazily(self) -> Result<Client, Error> {
-        self.start(Renewal::Always)
+        self.start(SessionRenewalPolicy::Always)
     }
 
     /// Spawns the session task. `renewal` applies to the first session, unless that is to be the only one.
-    fn start(self, renewal: Renewal) -> Result<Client, Error> {
+    fn start(self, renewal: SessionRenewalPolicy) -> Result<Client, Error> {
         let (hosts, chroot) = connect_string::parse(&self.hosts)?;
         // All sessions share this connector, so a renewal reads no certificates and cannot fail.
         let connector = self.build_connector()?;
@@ -146,7 +146,7 @@ impl ClientBuilder {
         let mut settings = SessionSettings { hosts, auths, session_timeout, read_only, seed };
         let first = NewSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = Arc::new(SessionChain::new(Arc::clone(&first.shared), settings, self.clock));
-        let renewal = if self.single_session { Renewal::Never } else { renewal };
+        let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };
         executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));
         let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };
         let client = Client::new(chain, chroot, defaults, executor, connector);

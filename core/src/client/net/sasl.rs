@@ -3,46 +3,46 @@
 use std::fmt::Write;
 
 use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
-use crate::security::sasl::{self, DigestResponse, SaslService};
+use crate::security::sasl::{self, DigestMd5Response, SaslService};
 use crate::wire::Secret;
 
 impl SaslMechanism for sasl::DigestLogin {
     fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async {
-            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestStep::Begin }) as Box<dyn SaslExchange>)
+            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestMd5Step::Begin }) as Box<dyn SaslExchange>)
         })
     }
 }
 
 struct DigestMd5Exchange {
     login: sasl::DigestLogin,
-    step: DigestStep,
+    step: DigestMd5Step,
 }
 
 /// The stage of the exchange, named after the server message that is expected next.
-enum DigestStep {
+enum DigestMd5Step {
     Begin,
     Challenge,
-    Confirmation(DigestResponse),
+    Confirmation(DigestMd5Response),
 }
 
 impl SaslExchange for DigestMd5Exchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match &self.step {
-            DigestStep::Begin => {
-                self.step = DigestStep::Challenge;
+            DigestMd5Step::Begin => {
+                self.step = DigestMd5Step::Challenge;
                 Ok(Some(Secret::default()))
             }
-            DigestStep::Challenge => {
+            DigestMd5Step::Challenge => {
                 let nonce = nonce().map_err(|error| format!("cannot generate a random nonce: {error}"))?;
                 let response =
                     self.login.respond(SaslService::Clients, token, &nonce).map_err(|error| error.to_string())?;
                 let token = response.token.clone();
-                self.step = DigestStep::Confirmation(response);
+                self.step = DigestMd5Step::Confirmation(response);
                 Ok(Some(token))
             }
-            DigestStep::Confirmation(response) if response.is_confirmed_by(token) => Ok(None),
-            DigestStep::Confirmation(_) => {
+            DigestMd5Step::Confirmation(response) if response.is_confirmed_by(token) => Ok(None),
+            DigestMd5Step::Confirmation(_) => {
                 Err("the server failed to prove that it knows the password; it may be an impostor".to_owned())
             }
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::closing::close_request;
 use super::outage::OutageState;
 use super::request::{CallResponder, SessionTime, SpecialRequestKind, WatchSink};
-use super::server_switch::ReadWriteSearch;
+use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchOutcome;
 use super::{
     ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingControlRequests, SessionOutput, backoff, rewatch,
@@ -210,7 +210,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.connection_state = ConnectionState::Up { last_sent: now, last_received: now };
         self.connections += 1;
         self.end_outage(now);
-        self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteSearch::begin(now));
+        self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
         self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
         // A server that requires authentication renews the session only once it has the credentials. The reply to
         // them extends the validity.

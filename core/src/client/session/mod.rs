@@ -41,7 +41,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bytes::{Bytes, BytesMut};
 use outage::OutageState;
-use server_switch::ReadWriteSearch;
+use server_switch::ReadWriteServerSearch;
 
 use super::error::ErrorCause;
 use super::event::{EventKind, WatchedEvent};
@@ -205,7 +205,7 @@ pub(super) struct ClientSession<T, W> {
     pending_control: PendingControlRequests,
     /// Number of connections on which the session was established.
     connections: u64,
-    read_write_search: Option<ReadWriteSearch>,
+    read_write_search: Option<ReadWriteServerSearch>,
     /// Set while switching servers: the deadline for the current server's outstanding replies.
     switch_deadline: Option<SessionTime>,
     closing: Option<ClosingState<T>>,
@@ -353,7 +353,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             ConnectionState::Ended => return None,
         };
         let closing = self.closing.as_ref().map(ClosingState::deadline);
-        let search = self.read_write_search.as_ref().map(ReadWriteSearch::next_timeout);
+        let search = self.read_write_search.as_ref().map(ReadWriteServerSearch::next_timeout);
         let outage = self.outage.as_ref().map(OutageState::next_timeout);
         [closing, search, outage, self.switch_deadline]
             .into_iter()

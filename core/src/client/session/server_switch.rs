@@ -15,7 +15,7 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 
 /// State of the search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
-pub(super) struct ReadWriteSearch {
+pub(super) struct ReadWriteServerSearch {
     step: ProbeStep,
     delay: Duration,
     /// Number of hosts probed since the delay was last doubled.
@@ -30,9 +30,9 @@ enum ProbeStep {
     Probing(HostPort, SessionTime),
 }
 
-impl ReadWriteSearch {
+impl ReadWriteServerSearch {
     pub(super) fn begin(now: SessionTime) -> Self {
-        ReadWriteSearch { step: ProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
+        ReadWriteServerSearch { step: ProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
     }
 
     pub(super) fn next_timeout(&self) -> SessionTime {

@@ -38,7 +38,7 @@ const MAX_COMMANDS_PER_ITERATION: usize = 4096;
 
 /// Which expiries make the client start a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Renewal {
+pub(crate) enum SessionRenewalPolicy {
     Always,
     /// Only the expiry of a session that this client has been connected to. `ClientBuilder::connect` reports any other.
     OnceConnected,
@@ -52,7 +52,7 @@ pub(crate) fn run(
     first: NewSession,
     chain: Arc<SessionChain>,
     connector: ServerConnector,
-    renewal: Renewal,
+    renewal: SessionRenewalPolicy,
 ) -> impl Future<Output = ()> + Send + use<> {
     let mut next = Some(Box::new(SessionDriver::new(first, chain, connector, renewal)));
     async move {
@@ -69,7 +69,7 @@ struct SessionDriver {
     shared: Arc<SharedSessionState>,
     commands: CommandReceiver,
     chain: Arc<SessionChain>,
-    renewal: Renewal,
+    renewal: SessionRenewalPolicy,
     /// The driver of the next session, once this one has expired.
     successor: Option<Box<SessionDriver>>,
     /// How long the session waits before its first connection attempt.
@@ -114,7 +114,12 @@ enum IoEvent {
 }
 
 impl SessionDriver {
-    fn new(session: NewSession, chain: Arc<SessionChain>, connector: ServerConnector, renewal: Renewal) -> Self {
+    fn new(
+        session: NewSession,
+        chain: Arc<SessionChain>,
+        connector: ServerConnector,
+        renewal: SessionRenewalPolicy,
+    ) -> Self {
         let NewSession { config, shared, commands } = session;
         SessionDriver {
             slept: Duration::ZERO,
@@ -173,14 +178,15 @@ impl SessionDriver {
             return;
         }
         let snapshot = self.session.snapshot();
-        match std::mem::replace(&mut self.renewal, Renewal::Never) {
-            Renewal::Never => return,
-            Renewal::OnceConnected if snapshot.connections == 0 => return,
-            Renewal::OnceConnected | Renewal::Always => {}
+        match std::mem::replace(&mut self.renewal, SessionRenewalPolicy::Never) {
+            SessionRenewalPolicy::Never => return,
+            SessionRenewalPolicy::OnceConnected if snapshot.connections == 0 => return,
+            SessionRenewalPolicy::OnceConnected | SessionRenewalPolicy::Always => {}
         }
         tracing::info!(expired = format_args!("0x{:x}", snapshot.id()), "starting a new session");
         let next = self.chain.renew(snapshot.last_zxid, self.now().saturating_sub(self.delay));
-        let driver = SessionDriver::new(next, Arc::clone(&self.chain), self.connector.clone(), Renewal::Always);
+        let driver =
+            SessionDriver::new(next, Arc::clone(&self.chain), self.connector.clone(), SessionRenewalPolicy::Always);
         self.successor = Some(Box::new(driver));
     }
 

@@ -6,7 +6,7 @@ use subtle::ConstantTimeEq;
 
 use super::SaslService;
 use super::digest::{DigestMd5Input, NONCE_COUNT};
-use super::directives::{DigestDirectives, quoted};
+use super::directives::{DigestMd5Directives, quoted};
 use crate::wire::Secret;
 
 /// A user name and password for SASL DIGEST-MD5. The `Debug` output omits the password.
@@ -32,7 +32,7 @@ pub struct BadChallenge;
 
 /// The client's response to a DIGEST-MD5 challenge.
 #[derive(Clone)]
-pub struct DigestResponse {
+pub struct DigestMd5Response {
     /// The token to send to the server.
     pub token: Secret,
     /// The `rspauth` value that a server that knows the password returns.
@@ -63,8 +63,8 @@ impl DigestLogin {
         service: SaslService,
         challenge: &[u8],
         cnonce: &str,
-    ) -> Result<DigestResponse, BadChallenge> {
-        let directives = DigestDirectives::parse(challenge).map_err(|_| BadChallenge)?;
+    ) -> Result<DigestMd5Response, BadChallenge> {
+        let directives = DigestMd5Directives::parse(challenge).map_err(|_| BadChallenge)?;
         let nonce = directives.get("nonce").ok_or(BadChallenge)?;
         let offers_auth =
             directives.get("qop").is_none_or(|offered| offered.split(',').any(|qop| qop.trim() == "auth"));
@@ -90,14 +90,14 @@ impl DigestLogin {
             quoted(service.uri()),
             digest.client_response(),
         );
-        Ok(DigestResponse { token: token.into(), expected: digest.server_response() })
+        Ok(DigestMd5Response { token: token.into(), expected: digest.server_response() })
     }
 }
 
-impl DigestResponse {
+impl DigestMd5Response {
     /// Returns whether the server's final token proves that the server knows the password.
     pub fn is_confirmed_by(&self, token: &[u8]) -> bool {
-        let directives = DigestDirectives::parse(token).ok();
+        let directives = DigestMd5Directives::parse(token).ok();
         let proof = directives.as_ref().and_then(|directives| directives.get("rspauth")).unwrap_or_default();
         proof.as_bytes().ct_eq(self.expected.as_bytes()).into()
     }
@@ -109,9 +109,9 @@ impl fmt::Debug for DigestLogin {
     }
 }
 
-impl fmt::Debug for DigestResponse {
+impl fmt::Debug for DigestMd5Response {
     /// Omits the token, which would allow an offline attack on the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DigestResponse").finish_non_exhaustive()
+        f.debug_struct("DigestMd5Response").finish_non_exhaustive()
     }
 }

@@ -11,9 +11,9 @@ pub(super) struct MalformedToken;
 
 /// The directives of a token, in their original order.
 #[derive(Debug)]
-pub(super) struct DigestDirectives(Vec<(String, String)>);
+pub(super) struct DigestMd5Directives(Vec<(String, String)>);
 
-impl DigestDirectives {
+impl DigestMd5Directives {
     pub(super) fn parse(token: &[u8]) -> Result<Self, MalformedToken> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(MalformedToken);
@@ -45,7 +45,7 @@ impl DigestDirectives {
                 *value = String::from_utf8(bytes).map_err(|_| MalformedToken)?;
             }
         }
-        Ok(DigestDirectives(directives))
+        Ok(DigestMd5Directives(directives))
     }
 
     /// Returns the value of the first directive with this key.
@@ -105,19 +105,19 @@ mod tests {
 
     #[test]
     fn values_may_be_quoted_and_realm_may_repeat() {
-        let read = DigestDirectives::parse(br#"realm="a,b", Realm="c\"d" ,nonce=x=y , qop = auth"#).unwrap();
+        let read = DigestMd5Directives::parse(br#"realm="a,b", Realm="c\"d" ,nonce=x=y , qop = auth"#).unwrap();
         assert_eq!(read.all("realm").collect::<Vec<_>>(), ["a,b", "c\"d"]);
         assert_eq!((read.get("nonce"), read.get("qop"), read.get("uri")), (Some("x=y"), Some("auth"), None));
         for bad in [&b"realm"[..], b"a=\"b", b"a=\"b\"c", b"=b", b"a=1,a=2", b"a=\"\\", b"charset=utf-8,a=\xff"] {
-            assert!(DigestDirectives::parse(bad).is_err(), "{bad:?}");
+            assert!(DigestMd5Directives::parse(bad).is_err(), "{bad:?}");
         }
-        assert!(DigestDirectives::parse(&[b','; MAX_TOKEN_BYTES + 1]).is_err());
+        assert!(DigestMd5Directives::parse(&[b','; MAX_TOKEN_BYTES + 1]).is_err());
     }
 
     #[test]
     fn charset_applies_to_all_values() {
-        let latin = DigestDirectives::parse(b"username=\"\xe9\"").unwrap();
-        let utf_8 = DigestDirectives::parse("username=\"é\",charset=utf-8".as_bytes()).unwrap();
+        let latin = DigestMd5Directives::parse(b"username=\"\xe9\"").unwrap();
+        let utf_8 = DigestMd5Directives::parse("username=\"é\",charset=utf-8".as_bytes()).unwrap();
         assert_eq!((latin.get("username"), utf_8.get("username")), (Some("é"), Some("é")));
     }
 
@@ -125,14 +125,14 @@ mod tests {
         #[test]
         fn quoted_values_round_trip(value in ".{0,40}") {
             let token = format!("charset=utf-8,username={},qop=auth", quoted(&value));
-            let read = DigestDirectives::parse(token.as_bytes()).unwrap();
+            let read = DigestMd5Directives::parse(token.as_bytes()).unwrap();
             prop_assert_eq!(read.get("username"), Some(value.as_str()));
             prop_assert_eq!(read.get("qop"), Some("auth"));
         }
 
         #[test]
         fn parse_never_panics(token in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = DigestDirectives::parse(&token);
+            let _ = DigestMd5Directives::parse(&token);
         }
     }
 }

@@ -4,8 +4,8 @@
 //! ```text
 //!                   client               server
 //!                     | -- empty token --> |
-//!                     | <----- nonce ----- |  DigestChallenge::token
-//!             respond | ---- response ---> |  DigestChallenge::verify
+//!                     | <----- nonce ----- |  DigestMd5Challenge::token
+//!             respond | ---- response ---> |  DigestMd5Challenge::verify
 //!     is_confirmed_by | <---- rspauth ---- |  AuthenticatedUser::token
 //! ```
 //!
@@ -28,9 +28,9 @@ pub use server::SaslUsers;
 
 // The exchange itself is public only for the fuzz targets and the integration tests.
 #[doc(hidden)]
-pub use client::{BadChallenge, DigestResponse};
+pub use client::{BadChallenge, DigestMd5Response};
 #[doc(hidden)]
-pub use server::{AuthenticatedUser, DigestChallenge, DigestError};
+pub use server::{AuthenticatedUser, DigestMd5Challenge, DigestMd5Error};
 
 /// The service that a peer authenticates to. Its realm and URI are inputs to the digest, so a response for one service
 /// is invalid for the other.

@@ -7,7 +7,7 @@ use subtle::ConstantTimeEq;
 
 use super::SaslService;
 use super::digest::{DigestMd5Input, NONCE_COUNT};
-use super::directives::{DigestDirectives, quoted};
+use super::directives::{DigestMd5Directives, quoted};
 use crate::wire::Secret;
 
 /// The accepted users and their passwords. The `Debug` output shows only the names.
@@ -50,7 +50,7 @@ impl fmt::Debug for SaslUsers {
 
 /// A single-use DIGEST-MD5 challenge.
 #[derive(Debug)]
-pub struct DigestChallenge {
+pub struct DigestMd5Challenge {
     service: SaslService,
     nonce: String,
 }
@@ -67,7 +67,7 @@ pub struct AuthenticatedUser {
 /// The reason why a DIGEST-MD5 response was rejected. Log it on the server only: sending it to the client would help an
 /// attacker to guess credentials.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DigestError {
+pub enum DigestMd5Error {
     /// The response is malformed or does not match the challenge.
     #[error("invalid response to the challenge ({0})")]
     Malformed(&'static str),
@@ -79,11 +79,11 @@ pub enum DigestError {
     WrongPassword(String),
 }
 
-impl DigestChallenge {
+impl DigestMd5Challenge {
     /// Creates a challenge. `nonce` must be random and never reused, because an attacker could obtain the response to a
     /// predictable nonce in advance.
     pub fn new(service: SaslService, nonce: impl Into<String>) -> Self {
-        DigestChallenge { service, nonce: nonce.into() }
+        DigestMd5Challenge { service, nonce: nonce.into() }
     }
 
     /// Returns the challenge token to send to the client.
@@ -95,11 +95,11 @@ impl DigestChallenge {
     /// Verifies the client's response. An unknown user takes as long to reject as a wrong password.
     ///
     /// # Errors
-    /// [`DigestError`] with the reason. The challenge is consumed either way.
-    pub fn verify(self, answer: &[u8], users: &SaslUsers) -> Result<AuthenticatedUser, DigestError> {
+    /// [`DigestMd5Error`] with the reason. The challenge is consumed either way.
+    pub fn verify(self, answer: &[u8], users: &SaslUsers) -> Result<AuthenticatedUser, DigestMd5Error> {
         let directives =
-            DigestDirectives::parse(answer).map_err(|_| DigestError::Malformed("cannot parse the directives"))?;
-        let required = |key, reason| directives.get(key).ok_or(DigestError::Malformed(reason));
+            DigestMd5Directives::parse(answer).map_err(|_| DigestMd5Error::Malformed("cannot parse the directives"))?;
+        let required = |key, reason| directives.get(key).ok_or(DigestMd5Error::Malformed(reason));
         let user = required("username", "no username")?;
         let cnonce = required("cnonce", "no cnonce")?;
         let response = required("response", "no response")?;
@@ -118,14 +118,14 @@ impl DigestChallenge {
         let is_valid = bool::from(digest.client_response().as_bytes().ct_eq(response.as_bytes()));
         let token = format!("rspauth={}", digest.server_response()).into();
         match password {
-            None => Err(DigestError::UnknownUser(user.to_owned())),
-            Some(_) if !is_valid => Err(DigestError::WrongPassword(user.to_owned())),
+            None => Err(DigestMd5Error::UnknownUser(user.to_owned())),
+            Some(_) if !is_valid => Err(DigestMd5Error::WrongPassword(user.to_owned())),
             Some(_) => Ok(AuthenticatedUser { user: user.to_owned(), token }),
         }
     }
 
     /// Checks that the response belongs to this challenge and requests only options that were offered.
-    fn check(&self, directives: &DigestDirectives, uri: &str) -> Result<(), DigestError> {
+    fn check(&self, directives: &DigestMd5Directives, uri: &str) -> Result<(), DigestMd5Error> {
         let reason = if directives.get("nonce") != Some(&self.nonce) {
             "wrong nonce"
         } else if directives.get("nc").is_some_and(|count| count != NONCE_COUNT) {
@@ -139,7 +139,7 @@ impl DigestChallenge {
         } else {
             return Ok(());
         };
-        Err(DigestError::Malformed(reason))
+        Err(DigestMd5Error::Malformed(reason))
     }
 }
 
@@ -157,7 +157,7 @@ mod tests {
     fn correct_password_authenticates_both_sides() {
         for service in [SaslService::Clients, SaslService::Members] {
             for (user, password) in [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")] {
-                let challenge = DigestChallenge::new(service, "N1");
+                let challenge = DigestMd5Challenge::new(service, "N1");
                 let answer = DigestLogin::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
                 let authenticated = challenge.verify(&answer.token, &users()).unwrap();
                 assert_eq!(authenticated.user, user);
@@ -169,23 +169,23 @@ mod tests {
     #[test]
     fn invalid_responses_are_rejected() {
         let rejection = |login: DigestLogin, service, nonce| {
-            let issued = DigestChallenge::new(SaslService::Clients, "N1");
+            let issued = DigestMd5Challenge::new(SaslService::Clients, "N1");
             let answer =
-                login.respond(service, &DigestChallenge::new(SaslService::Clients, nonce).token(), "C1").unwrap();
+                login.respond(service, &DigestMd5Challenge::new(SaslService::Clients, nonce).token(), "C1").unwrap();
             issued.verify(&answer.token, &users()).unwrap_err()
         };
         let bob = || DigestLogin::new("bob", "secret");
         assert_eq!(
             rejection(DigestLogin::new("bob", "x"), SaslService::Clients, "N1"),
-            DigestError::WrongPassword("bob".into())
+            DigestMd5Error::WrongPassword("bob".into())
         );
         assert_eq!(
             rejection(DigestLogin::new("eve", ""), SaslService::Clients, "N1"),
-            DigestError::UnknownUser("eve".into())
+            DigestMd5Error::UnknownUser("eve".into())
         );
-        assert_eq!(rejection(bob(), SaslService::Clients, "N2"), DigestError::Malformed("wrong nonce"));
-        assert_eq!(rejection(bob(), SaslService::Members, "N1"), DigestError::Malformed("wrong digest-uri"));
-        let verify = |answer: &[u8]| DigestChallenge::new(SaslService::Clients, "N1").verify(answer, &users());
+        assert_eq!(rejection(bob(), SaslService::Clients, "N2"), DigestMd5Error::Malformed("wrong nonce"));
+        assert_eq!(rejection(bob(), SaslService::Members, "N1"), DigestMd5Error::Malformed("wrong digest-uri"));
+        let verify = |answer: &[u8]| DigestMd5Challenge::new(SaslService::Clients, "N1").verify(answer, &users());
         assert!(verify(b"").is_err() && verify(b"username=\"bob\"").is_err());
     }
 
@@ -207,7 +207,7 @@ mod tests {
             digest.client_response()
         );
         assert_eq!(
-            DigestChallenge::new(SaslService::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
+            DigestMd5Challenge::new(SaslService::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
             "bob"
         );
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn accepts_a_recorded_java_exchange() {
         let nonce = "E2aY43GDU9ifdxSyNhcLfuiZZR84ajIsaZYOI0dz";
-        let challenge = DigestChallenge::new(SaslService::Clients, nonce);
+        let challenge = DigestMd5Challenge::new(SaslService::Clients, nonce);
         let issued = format!("realm=\"zk-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
         assert_eq!(*challenge.token(), *issued.as_bytes());
         let answer = format!(
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn no_secret_is_printed() {
-        let shown = format!("{:?}{:?}", users(), DigestChallenge::new(SaslService::Clients, "N1").token());
+        let shown = format!("{:?}{:?}", users(), DigestMd5Challenge::new(SaslService::Clients, "N1").token());
         assert!(shown.contains("bob") && !shown.contains("secret") && !shown.contains("N1"), "{shown}");
     }
 }

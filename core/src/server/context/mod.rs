@@ -53,7 +53,7 @@ pub(crate) struct ServerContext {
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,
     pub(super) new_sessions: SessionThrottle,
-    pub(super) actions: actions::ActionState,
+    pub(super) actions: actions::OperatorActionState,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,
     pub(super) stop: CancellationToken,

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use super::connection_stats::ConnectionStats;
 use super::outbox::Outbox;
 use super::socket::ClientSocket;
-use super::throttle::{MemoryBudget, ReadGate};
+use super::throttle::{ExpensiveReadGate, MemoryBudget};
 use crate::replica::session_identity::is_identity_record;
 use crate::replica::{ConnId, EventSink};
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
@@ -275,7 +275,7 @@ pub(crate) struct ConnectionRegistry {
     pub(crate) received: Arc<MemoryBudget>,
     /// Total bytes of queued replies and watch events.
     queued: Arc<MemoryBudget>,
-    pub(crate) read_gate: ReadGate,
+    pub(crate) read_gate: ExpensiveReadGate,
     /// Limits four-letter words with large responses to one at a time.
     pub(crate) large_response_permit: Semaphore,
     /// Recent failed logins on the client ports and the HTTP port.
@@ -291,7 +291,7 @@ impl Default for ConnectionRegistry {
             active: Mutex::default(),
             received: MemoryBudget::new(MAX_TOTAL_RECEIVED_BYTES),
             queued: MemoryBudget::new(MAX_TOTAL_QUEUED_BYTES),
-            read_gate: ReadGate::default(),
+            read_gate: ExpensiveReadGate::default(),
             large_response_permit: Semaphore::new(1),
             failed_logins: FailedLogins::default(),
         }

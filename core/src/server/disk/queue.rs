@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::fsync_time::TypicalFsyncTime;
 use crate::server::mailbox::{Checkpoint, LoopStopped};
-use crate::state::tree::Lineage;
+use crate::state::tree::SnapshotLineage;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
 use crate::zab::WriteSeq;
@@ -50,7 +50,7 @@ pub(crate) enum DiskOperation {
     CurrentEpoch(u32),
     HistoryLost { reason: String },
     Truncate { to: Zxid },
-    Install(Box<ReceivedSnapshot>, Lineage),
+    Install(Box<ReceivedSnapshot>, SnapshotLineage),
 }
 
 /// The pending disk tasks.

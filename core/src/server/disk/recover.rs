@@ -10,7 +10,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, DurableStore, LocalHistory, RecoverOptions, StartOptions, StartedStorage, StoreOptions,
+    self, DirLock, DurableStore, LocalHistory, RecoverOptions, StartedStorage, StorageStartOptions, StoreOptions,
     TxnLogOptions,
 };
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
@@ -120,13 +120,13 @@ pub(crate) fn recover_options(config: &ServerConfig) -> RecoverOptions {
     }
 }
 
-fn start_options(config: &ServerConfig, is_member: bool) -> Result<StartOptions, ServerError> {
+fn start_options(config: &ServerConfig, is_member: bool) -> Result<StorageStartOptions, ServerError> {
     let log = TxnLogOptions {
         pre_alloc_bytes: u64::from(config.pre_alloc_kb) * 1024,
         force_sync: config.force_sync,
         max_entry_bytes: config.max_entry_bytes(),
     };
-    Ok(StartOptions {
+    Ok(StorageStartOptions {
         is_member,
         autocreate: config.db_autocreate,
         is_declared_new: storage::has_initialize_marker(disk().as_ref(), &directories(config))?,

@@ -19,7 +19,7 @@ use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::{self, FileDamage, ScrubPacer, ScrubbedFiles};
+use crate::storage::{self, FileDamage, ScrubPacer, ScrubTarget};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
 
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_SLEEP: Duration = Duration::from_millis(10);
 
 /// The parts of the server that the scrub thread uses.
-pub(crate) struct ScrubberLinks {
+pub(crate) struct ScrubberContext {
     pub(crate) shared: Arc<SharedReplicaState>,
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) metrics: Arc<ServerMetrics>,
@@ -43,8 +43,8 @@ pub(crate) struct ScrubberLinks {
 
 /// The state of the scrub thread.
 pub(crate) struct Scrubber {
-    server: ScrubberLinks,
-    files: ScrubbedFiles,
+    server: ScrubberContext,
+    files: ScrubTarget,
     interval: Duration,
     bytes_per_second: f64,
 }
@@ -62,9 +62,9 @@ enum RepairError {
 
 impl Scrubber {
     /// Creates the scrubber. Returns `None` if scrubbing is off.
-    pub(crate) fn new(config: &ServerConfig, server: ScrubberLinks) -> Option<Self> {
+    pub(crate) fn new(config: &ServerConfig, server: ScrubberContext) -> Option<Self> {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
-        let files = ScrubbedFiles { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
+        let files = ScrubTarget { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
         Some(Scrubber { server, files, interval: config.scrub_interval?, bytes_per_second })
     }
@@ -167,19 +167,19 @@ impl Scrubber {
         self.server.stop.recv_timeout(duration) == Err(RecvTimeoutError::Timeout)
     }
 
-    fn pacer(&self) -> RateLimiter<'_> {
-        RateLimiter { scrubber: self, unpaid_bytes: 0 }
+    fn pacer(&self) -> ScrubRateLimiter<'_> {
+        ScrubRateLimiter { scrubber: self, unpaid_bytes: 0 }
     }
 }
 
 /// Limits a pass to `scrub.rateInKb`.
-struct RateLimiter<'a> {
+struct ScrubRateLimiter<'a> {
     scrubber: &'a Scrubber,
     /// The bytes read since the last sleep.
     unpaid_bytes: u64,
 }
 
-impl ScrubPacer for RateLimiter<'_> {
+impl ScrubPacer for ScrubRateLimiter<'_> {
     fn before_file(&mut self, path: &Path) {
         evict_from_page_cache(path);
     }

@@ -17,8 +17,8 @@ use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
 use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::tree::{DataTree, Lineage};
-use crate::storage::{DirLock, DurableStore, Error, Retention, SnapshotAction, SnapshotTrigger};
+use crate::state::tree::{DataTree, SnapshotLineage};
+use crate::storage::{DirLock, DiscardRetention, DurableStore, Error, SnapshotAction, SnapshotTrigger};
 
 /// Maximum size of a group that the log task writes, in bytes. For a larger one the hand-off to the disk thread is
 /// cheap in comparison, and lets the next group be prepared meanwhile.
@@ -255,9 +255,12 @@ impl DiskWorker {
     /// Sets how long the data that `operation` removes is kept, and updates the state of the commit record.
     fn prepare_for(&mut self, operation: &DiskOperation) {
         let is_superseded = self.commits.knows_committed_end()
-            && matches!(operation, DiskOperation::Truncate { .. } | DiskOperation::Install(_, Lineage::Descendant));
+            && matches!(
+                operation,
+                DiskOperation::Truncate { .. } | DiskOperation::Install(_, SnapshotLineage::Descendant)
+            );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
-        self.store.set_retention(if may_purge { Retention::Latest } else { Retention::Permanent });
+        self.store.set_retention(if may_purge { DiscardRetention::Latest } else { DiscardRetention::Permanent });
         match operation {
             DiskOperation::CurrentEpoch(_) => self.commits.has_history = true,
             DiskOperation::HistoryLost { .. } => self.commits.has_history = false,

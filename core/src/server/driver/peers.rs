@@ -16,7 +16,7 @@ use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
 use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
 use crate::server::quorum::{QuorumTransport, SnapshotSource, SnapshotStore};
-use crate::state::tree::{DataTree, Lineage, SnapshotCursor};
+use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
 use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -231,7 +231,7 @@ pub(crate) struct ReceivedSnapshots {
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ComparedSnapshot = (ReceivedSnapshot, Lineage);
+type ComparedSnapshot = (ReceivedSnapshot, SnapshotLineage);
 
 impl ReceivedSnapshots {
     pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: LoopEventSender) -> Self {
@@ -269,8 +269,8 @@ impl SnapshotStore for ReceivedSnapshots {
             // The send fails only if the server is stopping.
             let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
-        let lineage = self.shared.get().map_or(Lineage::Unknown, |shared| shared.lineage(received.tree()));
-        if let Lineage::Conflict { path } = &lineage {
+        let lineage = self.shared.get().map_or(SnapshotLineage::Unknown, |shared| shared.lineage(received.tree()));
+        if let SnapshotLineage::Conflict { path } = &lineage {
             tracing::warn!(
                 link,
                 path,

@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 use super::locks::LockMonitor;
 use super::namespaces;
 use crate::inspect::activity::{
-    ClientDetails, HistoryPoint, LatencySplit, LatencyStats, LearnerLag, MemberLoad, MemberReport, SlowRequest,
+    ClientDetails, LatencySplit, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
 };
 use crate::replica::Timestamp;
 use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
-use crate::server::telemetry::metrics::{Operation, SampledClient, SlowSample, TrafficClass, nth_sample};
+use crate::server::telemetry::metrics::{SampledClient, SlowSample, TrackedOperation, TrafficClass, nth_sample};
 use crate::server::{ServerContext, ServerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ struct ActivityAggregator {
     readings: VecDeque<CounterReading>,
     windows: ActivityWindows,
     slow_requests: VecDeque<SlowRequest>,
-    history: VecDeque<HistoryPoint>,
+    history: VecDeque<LoadHistoryPoint>,
     locks: LockMonitor,
     /// The writers that the last search found among the connections, and the time at which the next one may run.
     writers: BTreeMap<i64, ClientDetails>,
@@ -128,7 +128,7 @@ impl CounterReading {
     fn take(context: &ServerContext, at_ms: u64) -> Self {
         let (metrics, tracker) = (&context.metrics, &context.metrics.activity);
         let reads = if tracker.is_enabled() {
-            let reads = Operation::ALL.iter().filter(|op| op.class() == Some(TrafficClass::Read));
+            let reads = TrackedOperation::ALL.iter().filter(|op| op.class() == Some(TrafficClass::Read));
             reads.map(|op| tracker.count(*op)).sum()
         } else {
             metrics.read_latency.read().count
@@ -139,7 +139,7 @@ impl CounterReading {
             counts: [
                 reads,
                 metrics.update_latency.read().count,
-                tracker.count(Operation::WatchEvent),
+                tracker.count(TrackedOperation::WatchEvent),
                 metrics.bytes_received.get(),
                 metrics.response_bytes.get() + metrics.watch_bytes.get(),
                 tracker.slow_requests.get(),
@@ -186,8 +186,13 @@ fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> Latency
     LatencyStats { count, p50_ms: percentile(50), p99_ms: percentile(99), max_ms: percentile(100) }
 }
 
-fn history_point(context: &ServerContext, now: Timestamp, load: &MemberLoad, learners: &[LearnerLag]) -> HistoryPoint {
-    HistoryPoint {
+fn history_point(
+    context: &ServerContext,
+    now: Timestamp,
+    load: &MemberLoad,
+    learners: &[LearnerLag],
+) -> LoadHistoryPoint {
+    LoadHistoryPoint {
         time_ms: now.wall_ms,
         reads_per_s: load.reads_per_s,
         writes_per_s: load.writes_per_s,
@@ -207,7 +212,7 @@ fn log_slow_request(context: &ServerContext, now: Timestamp, slow: SlowSample) -
     let SlowSample { request, zxid, received_ms, replied_ms } = slow;
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
-        (Operation::Sync, _) => None,
+        (TrackedOperation::Sync, _) => None,
         (_, Some(TrafficClass::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }

@@ -36,7 +36,7 @@ pub(super) struct LockMonitor {
 }
 
 /// The front of a lock's queue.
-struct QueueFront {
+struct LockQueueFront {
     czxid: Zxid,
     session: i64,
     /// The number of contenders that hold the lock. Readers hold it together.
@@ -105,7 +105,7 @@ impl LockMonitor {
 
 /// Returns the holders of the wait queue `key`, or `None` if it is not a lock or has no waiters. Subtracts the examined
 /// contenders from `budget`, and gives up on a run of readers that exceeds it.
-fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<QueueFront> {
+fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockQueueFront> {
     let mut queue = tree.wait_queue(key);
     let (name, first) = queue.next()?;
     *budget = budget.saturating_sub(1);
@@ -117,7 +117,7 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<QueueFro
         }
     }
     let stat = first.stat();
-    Some(QueueFront { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
+    Some(LockQueueFront { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
 }
 
 /// Returns whether the oldest ephemeral child of `lock` is really the holder. In the internal lock of a semaphore it

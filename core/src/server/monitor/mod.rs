@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
 use super::mailbox::LoopEvent;
-use super::telemetry::metrics::{Histogram, Operation, ServerMetrics, SummaryValues};
+use super::telemetry::metrics::{Histogram, ServerMetrics, SummaryValues, TrackedOperation};
 use super::{ServerContext, VERSION};
 use crate::replica::TreeStatus;
 use crate::zab::{LearnerStats, ZabRole};
@@ -284,7 +284,7 @@ pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 9] 
         ("data_size_limit_refusals", context.shared.counters().data_limit_refusals()),
         ("low_space_purges", context.metrics.low_space_purges.get()),
         ("slow_requests", context.metrics.activity.slow_requests.get()),
-        ("watch_events", context.metrics.activity.count(Operation::WatchEvent)),
+        ("watch_events", context.metrics.activity.count(TrackedOperation::WatchEvent)),
         ("tree_outvoted", context.shared.counters().outvoted()),
         ("scrub_passes", scrub.passes.get()),
         ("scrub_bytes", scrub.bytes.get()),

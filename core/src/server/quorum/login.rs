@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::security::{PeerStream, tcp};
 use crate::security::kerberos::{AcceptStep, GssAcceptor, GssInitiator};
-use crate::security::sasl::{DigestChallenge, DigestLogin, KerberosConfig, SaslService, SaslUsers};
+use crate::security::sasl::{DigestLogin, DigestMd5Challenge, KerberosConfig, SaslService, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
 use crate::server::config::{QuorumAuthConfig, QuorumAuthMechanism};
@@ -116,7 +116,7 @@ async fn check_password(
     let remote = tcp(stream).peer_addr()?;
     // The first token is empty and is ignored.
     receive(stream, input).await?;
-    let challenge = DigestChallenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
+    let challenge = DigestMd5Challenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
     send(stream, QuorumAuthStatus::InProgress, Some(challenge.token())).await?;
     let answer = receive(stream, input).await?.token.unwrap_or_default();
     let refused =

@@ -46,7 +46,7 @@ const MAX_CONCURRENT_REPLIES: usize = 4;
 pub(crate) type ReportSource = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
 
 /// The transport's state for report exchanges.
-pub(super) struct ReportState {
+pub(super) struct ReportExchangeState {
     source: OnceLock<ReportSource>,
     replies: Semaphore,
     tables: Mutex<ReportTables>,
@@ -62,9 +62,9 @@ struct ReportTables {
     pending: BTreeMap<String, oneshot::Sender<Bytes>>,
 }
 
-impl ReportState {
+impl ReportExchangeState {
     pub(super) fn new() -> Self {
-        ReportState {
+        ReportExchangeState {
             source: OnceLock::new(),
             replies: Semaphore::new(MAX_CONCURRENT_REPLIES),
             tables: Mutex::default(),

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::metrics::{MessageSample, Operation, SampleBuffer, TrackedPath, TrafficClass};
+use super::metrics::{MessageSample, SampleBuffer, TrackedOperation, TrackedPath, TrafficClass};
 use crate::inspect::activity::{
     ClientActivity, ClientDetails, HeavyHitters, IdentityActivity, PathActivity, TrafficRates,
 };
@@ -83,7 +83,7 @@ struct ActivitySketch {
 #[derive(Debug, Default)]
 struct SketchEntry {
     measures: Measures,
-    ops: Vec<(Operation, u64)>,
+    ops: Vec<(TrackedOperation, u64)>,
     /// For a client or an identity, the paths of its messages.
     paths: Vec<(Arc<str>, u64)>,
     /// For a path, the sessions that wrote it.
@@ -113,7 +113,7 @@ impl ActivitySketch {
 
     fn add_message(&mut self, sample: &MessageSample) {
         let MessageSample { ref client, op, ref path, bytes, weight } = *sample;
-        let (is_write, is_event) = (op.class() == Some(TrafficClass::Write), op == Operation::WatchEvent);
+        let (is_write, is_event) = (op.class() == Some(TrafficClass::Write), op == TrackedOperation::WatchEvent);
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);
@@ -338,7 +338,7 @@ mod tests {
             }
         }
 
-        fn send(&mut self, session: i64, op: Operation, path: String, bytes: usize) {
+        fn send(&mut self, session: i64, op: TrackedOperation, path: String, bytes: usize) {
             let record = PathRecord { path }.to_bytes();
             let message =
                 TrackedMessage { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
@@ -388,9 +388,9 @@ mod tests {
             for _ in 0..seconds {
                 for request in 0..per_second {
                     distinct += 1;
-                    fixture.send(distinct + 1, Operation::GetData, format!("/many/{distinct}/leaf"), 100);
+                    fixture.send(distinct + 1, TrackedOperation::GetData, format!("/many/{distinct}/leaf"), 100);
                     if request % 3 == 0 {
-                        fixture.send(1, Operation::Exists, "/one/hot".to_owned(), 100);
+                        fixture.send(1, TrackedOperation::Exists, "/one/hot".to_owned(), 100);
                     }
                 }
                 fixture.end_second();
@@ -417,11 +417,11 @@ mod tests {
     fn each_measure_keeps_its_own_heaviest_entries_and_paths_add_up() {
         let mut fixture = Fixture::new();
         for session in 10..210 {
-            fixture.send(session, Operation::GetData, format!("/a/{session}"), 100);
-            fixture.send(session, Operation::GetData, format!("/a/{session}"), 100);
+            fixture.send(session, TrackedOperation::GetData, format!("/a/{session}"), 100);
+            fixture.send(session, TrackedOperation::GetData, format!("/a/{session}"), 100);
         }
-        fixture.send(1, Operation::GetData, "/a/large".to_owned(), 500_000);
-        fixture.send(2, Operation::SetData, "/a/written".to_owned(), 100);
+        fixture.send(1, TrackedOperation::GetData, "/a/large".to_owned(), 500_000);
+        fixture.send(2, TrackedOperation::SetData, "/a/written".to_owned(), 100);
         fixture.end_second();
         let [short, _] = fixture.report();
         let paths: Vec<_> =
@@ -438,7 +438,7 @@ mod tests {
     #[test]
     fn writer_that_causes_the_watch_events_outweighs_a_more_frequent_one() {
         let mut fixture = Fixture::new();
-        (0..20).for_each(|_| fixture.send(1, Operation::SetAcl, "/config".to_owned(), 100));
+        (0..20).for_each(|_| fixture.send(1, TrackedOperation::SetAcl, "/config".to_owned(), 100));
         fixture.tracker.record_trigger(99, "/config", 300);
         fixture.end_second();
         let [short, _] = fixture.report();
@@ -448,7 +448,7 @@ mod tests {
     #[test]
     fn traffic_leaves_the_short_window_and_then_the_long_one() {
         let mut fixture = Fixture::new();
-        fixture.send(1, Operation::GetData, "/once".to_owned(), 100);
+        fixture.send(1, TrackedOperation::GetData, "/once".to_owned(), 100);
         let mut listed_after = |seconds: usize| {
             (0..seconds).for_each(|_| fixture.end_second());
             fixture.report().map(|hitters| (hitters.window_ms / 1000, hitters.paths.len()))

@@ -16,7 +16,7 @@ const SYSTEM_PATH: &str = "/zookeeper";
 
 /// How a snapshot relates to the committed part of a tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Lineage {
+pub enum SnapshotLineage {
     /// The snapshot is consistent with the tree. It also has one of the tree's persistent znodes, if there are any.
     Descendant,
     /// The snapshot is consistent with the tree, but nothing shows that they share a history.
@@ -31,19 +31,19 @@ pub enum Lineage {
 impl DataTree {
     /// Compares `snapshot` with the effects of this tree's transactions up to `committed`. Later transactions are
     /// ignored, because they may never commit. Takes time linear in the size of the trees.
-    pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> Lineage {
+    pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> SnapshotLineage {
         let committed = committed.min(snapshot.last_zxid);
         let mut walk = LineageWalk { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
         let mut is_proven = true;
         while let Some((own_slot, other_slot)) = walk.stack.pop() {
             let (Some(own), Some(other)) = (self.arena.get(own_slot), snapshot.arena.get(other_slot)) else { continue };
             match walk.compare(own, other) {
-                None => return Lineage::Conflict { path: super::NodeRef::new(self, own).path() },
+                None => return SnapshotLineage::Conflict { path: super::NodeRef::new(self, own).path() },
                 Some(children) if own_slot == ROOT => is_proven = children.persistent == 0 || children.shared > 0,
                 Some(_) => {}
             }
         }
-        if is_proven { Lineage::Descendant } else { Lineage::Unknown }
+        if is_proven { SnapshotLineage::Descendant } else { SnapshotLineage::Unknown }
     }
 }
 
@@ -181,16 +181,16 @@ mod tests {
             (1, "+/a +/a/b +/a/c -/a/c | =/a", "/a/b"),
         ] {
             let lineage = own.lineage(own.last_zxid(), &tree(time_ms, history));
-            assert_eq!(lineage, Lineage::Conflict { path: path.to_owned() }, "{history}");
+            assert_eq!(lineage, SnapshotLineage::Conflict { path: path.to_owned() }, "{history}");
         }
     }
 
     #[test]
     fn descent_needs_a_shared_znode() {
         let (own, committed) = (tree(1, "+/a"), Zxid::new(1, 1));
-        assert_eq!(own.lineage(committed, &tree(1, "+/a | +/b")), Lineage::Descendant);
-        assert_eq!(own.lineage(committed, &tree(1, "+/a | -/a +/a")), Lineage::Unknown);
-        assert_eq!(DataTree::new().lineage(Zxid::ZERO, &own), Lineage::Descendant);
+        assert_eq!(own.lineage(committed, &tree(1, "+/a | +/b")), SnapshotLineage::Descendant);
+        assert_eq!(own.lineage(committed, &tree(1, "+/a | -/a +/a")), SnapshotLineage::Unknown);
+        assert_eq!(DataTree::new().lineage(Zxid::ZERO, &own), SnapshotLineage::Descendant);
     }
 
     #[test]
@@ -218,7 +218,7 @@ mod tests {
                 }
             }
             let lineage = own.lineage(tree(1, &known).last_zxid(), &loader.finish(cursor.start()).unwrap());
-            assert!(!matches!(lineage, Lineage::Conflict { .. }), "seed {seed}: {lineage:?}");
+            assert!(!matches!(lineage, SnapshotLineage::Conflict { .. }), "seed {seed}: {lineage:?}");
         }
     }
 }

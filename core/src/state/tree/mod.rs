@@ -27,7 +27,7 @@ mod wait_queues;
 pub use change::{TreeChange, TxnOutcome};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotProgress};
 pub use digest::node_digest;
-pub use lineage::Lineage;
+pub use lineage::SnapshotLineage;
 pub use loader::{TreeLoadError, TreeLoader};
 pub use node::{NodeKind, NodeRef};
 pub use owners::ReaperCursor;

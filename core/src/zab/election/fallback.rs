@@ -66,7 +66,7 @@ pub(in crate::zab) enum JoinProgress {
 
 /// An exception to the order in which members take turns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum TurnPriority {
+enum FallbackPriority {
     #[default]
     Normal,
     /// This member loses to every plain vote, until a round has passed without a claim.
@@ -94,7 +94,7 @@ pub(super) struct ElectionFallback {
     turn_since_ms: Option<u64>,
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
-    priority: TurnPriority,
+    priority: FallbackPriority,
     /// The number of turns kept after an interrupted sync, since this member's last failure.
     sync_retries: u32,
     /// Whether the best vote of the previous round was a fallback vote.
@@ -109,7 +109,7 @@ impl ElectionFallback {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.failed_turns, self.failed_round, self.priority) = (0, 0, TurnPriority::Normal);
+        (self.failed_turns, self.failed_round, self.priority) = (0, 0, FallbackPriority::Normal);
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
@@ -194,20 +194,20 @@ impl ElectionFallback {
     }
 
     fn stop_yielding_after(&mut self, vote: &ElectionVote) {
-        if self.priority == TurnPriority::Yielding && !vote.is_claim() {
-            self.priority = TurnPriority::Normal;
+        if self.priority == FallbackPriority::Yielding && !vote.is_claim() {
+            self.priority = FallbackPriority::Normal;
         }
     }
 
     /// Records that this member did not become leader with `vote`.
     pub(super) fn on_own_failure(&mut self, vote: &ElectionVote) {
         (self.failed_round, self.sync_retries) = (vote.round, 0);
-        self.priority = if vote.is_claim() { TurnPriority::Yielding } else { TurnPriority::Normal };
+        self.priority = if vote.is_claim() { FallbackPriority::Yielding } else { FallbackPriority::Normal };
     }
 
     /// Makes this member lose the next round to any other candidate.
     pub(super) fn yield_turn(&mut self) {
-        self.priority = TurnPriority::Yielding;
+        self.priority = FallbackPriority::Yielding;
     }
 
     /// Makes this member win the next round too, if its `progress` with `vote` justifies that. Returns whether it does.
@@ -220,7 +220,7 @@ impl ElectionFallback {
             }
             JoinProgress::EpochAccepted => return false,
         }
-        (self.priority, self.turn_since_ms) = (TurnPriority::Resuming, None);
+        (self.priority, self.turn_since_ms) = (FallbackPriority::Resuming, None);
         true
     }
 
@@ -228,13 +228,13 @@ impl ElectionFallback {
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
-            (TurnPriority::Resuming, _) => TOP_RANK + 1,
+            (FallbackPriority::Resuming, _) => TOP_RANK + 1,
             // If all members yield, the round goes to the member whose turn is next anyway.
-            (TurnPriority::Yielding, _) => -1 - failed_round,
-            (TurnPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => TOP_RANK - failed_round,
+            (FallbackPriority::Yielding, _) => -1 - failed_round,
+            (FallbackPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => TOP_RANK - failed_round,
             // A member that sees no quorum cannot win, so it must not take a round from the members that yield.
-            (TurnPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
-            (TurnPriority::Normal, _) => 0,
+            (FallbackPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
+            (FallbackPriority::Normal, _) => 0,
         };
         steps * RANK_STEP
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage, ReadRequest};
+use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage, ReadIndexRequest};
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
@@ -66,7 +66,7 @@ impl Leader {
                 if let Some(learner) = self.learners.get_mut(&link) {
                     learner.pings.has_probed = true;
                 }
-                self.request_read(core, ReadRequest::Probe(Some(link)));
+                self.request_read(core, ReadIndexRequest::Probe(Some(link)));
                 Ok(())
             }
             ZabPacket::Revalidate { session, timeout_ms } => {
@@ -186,7 +186,7 @@ mod tests {
     fn a_sync_between_two_writes_is_answered_between_their_commits() {
         let (mut core, mut leader) = established_leader();
         let first = leader.propose(&mut core, &Bytes::from_static(b"first")).unwrap();
-        leader.request_read(&mut core, ReadRequest::Sync(Some(LINK)));
+        leader.request_read(&mut core, ReadIndexRequest::Sync(Some(LINK)));
         let second = leader.propose(&mut core, &Bytes::from_static(b"second")).unwrap();
         core.outputs.clear();
         leader.record_ack(&mut core, 1, second, 0);

@@ -33,7 +33,7 @@ use read_index::{LearnerPings, ReadIndex};
 use transfer::LeadershipTransfer;
 
 pub use liveness::{LearnerProgress, LearnerStats};
-pub(super) use read_index::ReadRequest;
+pub(super) use read_index::ReadIndexRequest;
 pub use transfer::TransferError;
 pub(super) use transfer::TransferStep;
 

@@ -17,7 +17,7 @@ use crate::zab::{LinkId, ServerId, ZabOutput};
 
 /// A request that needs confirmation. The link is `None` for a request of the leader itself.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::zab) enum ReadRequest {
+pub(in crate::zab) enum ReadIndexRequest {
     /// Answered after the commits of all earlier proposals.
     Sync(Option<LinkId>),
     /// Answered after the commits so far.
@@ -29,7 +29,7 @@ struct PendingRead {
     number: u64,
     /// The end of the log when the request arrived.
     last_proposed: Zxid,
-    request: ReadRequest,
+    request: ReadIndexRequest,
 }
 
 /// The leader's unanswered requests, numbered from 1 in order of arrival.
@@ -45,7 +45,7 @@ pub(super) struct ReadIndex {
 
 impl ReadIndex {
     pub(super) fn unconfirmed_forwarded_syncs(&self) -> usize {
-        self.unconfirmed.iter().filter(|read| matches!(read.request, ReadRequest::Sync(Some(_)))).count()
+        self.unconfirmed.iter().filter(|read| matches!(read.request, ReadIndexRequest::Sync(Some(_)))).count()
     }
 }
 
@@ -84,7 +84,7 @@ impl LearnerPings {
 
 impl Leader {
     /// Answers `request` once leadership is confirmed. It is dropped unless the leader is established.
-    pub(in crate::zab) fn request_read(&mut self, core: &mut PeerCore, request: ReadRequest) {
+    pub(in crate::zab) fn request_read(&mut self, core: &mut PeerCore, request: ReadIndexRequest) {
         if self.is_established() {
             self.reads.last_number += 1;
             let read = PendingRead { number: self.reads.last_number, last_proposed: core.log.last(), request };
@@ -147,17 +147,17 @@ impl Leader {
 
     fn answer_read(&mut self, core: &mut PeerCore, read: &PendingRead) {
         match read.request {
-            ReadRequest::Sync(Some(link)) => self.defer_reply(core, link, read.last_proposed, ZabPacket::Sync),
-            ReadRequest::Sync(None) => {
+            ReadIndexRequest::Sync(Some(link)) => self.defer_reply(core, link, read.last_proposed, ZabPacket::Sync),
+            ReadIndexRequest::Sync(None) => {
                 self.reads.local_syncs.push_back(read.last_proposed);
                 self.complete_local_syncs(core);
             }
-            ReadRequest::Probe(Some(link)) => {
+            ReadIndexRequest::Probe(Some(link)) => {
                 // A ZooKeeper leader always answers `false`, because no session has this id.
                 let valid = core.config.reports_member_software && self.has_only_menagerie_learners();
                 self.session_revalidated(core, link, PROBE_SESSION, valid);
             }
-            ReadRequest::Probe(None) => core.emit(ZabOutput::ProbeAnswered),
+            ReadIndexRequest::Probe(None) => core.emit(ZabOutput::ProbeAnswered),
         }
     }
 

@@ -16,7 +16,7 @@ use crate::harness::peer_proxy::QuorumPortProxy;
 use crate::harness::raw::RawConnection;
 use crate::harness::software::ServerSoftware;
 use clients::{GreedyLoad, PoliteWrites, ReaderHerd, SESSION_TIMEOUT_MS};
-use cpu_limit::HalfCore;
+use cpu_limit::HalfCpuLimit;
 
 /// The targets: a polite client's p99 beside a greedy client as a multiple of its p99 alone, the slowest write during
 /// the reader herd, and the round trips for the pipelined pairs.
@@ -201,7 +201,7 @@ impl Fixture {
         let (ports, epoch) = (self.ports()?, self.ensemble.latest_epoch());
         let herd = ReaderHerd::connect(ports.0, options.readers)?;
         let leader = self.ensemble.wait_for_leader()?;
-        let limit = HalfCore::apply(self.ensemble.member(leader).pid().ok_or("the leader has exited")?)?;
+        let limit = HalfCpuLimit::apply(self.ensemble.member(leader).pid().ok_or("the leader has exited")?)?;
         let (is_done, think_time) = (AtomicBool::new(false), Duration::from_millis(options.think_ms));
         let write = |port| PoliteWrites::measure(port, think_time, || is_done.load(Ordering::Relaxed));
         let (on_leader, on_follower, listed, took) = thread::scope(|scope| {

@@ -1,7 +1,7 @@
 //! `harness incident`: keeps one of the book's incidents going, to look at it in `menagerie top` and the console.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{Incident, IncidentScene};
+use menagerie_integration::faults::incident::{Incident, IncidentFixture};
 use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -16,7 +16,7 @@ pub(crate) struct IncidentArgs {
 }
 
 pub(crate) fn run(args: &IncidentArgs) -> TestResult {
-    let mut scene = IncidentScene::start()?;
+    let mut scene = IncidentFixture::start()?;
     println!("server {}", scene.ensemble.connect_string_of(&[1]));
     println!("console http://127.0.0.1:{}/console/activity", scene.console.0);
     println!("super user {SUPER_USER}");

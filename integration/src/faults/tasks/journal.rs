@@ -56,9 +56,9 @@ pub(super) struct Journal {
 }
 
 /// The guard of [`Journal::lock_kills`].
-pub(super) struct KillLock<'a>(&'a File);
+pub(super) struct NoKillGuard<'a>(&'a File);
 
-impl Drop for KillLock<'_> {
+impl Drop for NoKillGuard<'_> {
     fn drop(&mut self) {
         // Unlocking an open file does not fail.
         let _ = self.0.unlock();
@@ -79,8 +79,8 @@ impl Journal {
     }
 
     /// Takes the lock that the parent holds while it kills the client. Dropping the guard releases it.
-    pub(super) fn lock_kills(&self) -> io::Result<KillLock<'_>> {
-        self.writer.lock().map(|()| KillLock(&self.writer))
+    pub(super) fn lock_kills(&self) -> io::Result<NoKillGuard<'_>> {
+        self.writer.lock().map(|()| NoKillGuard(&self.writer))
     }
 
     /// Returns the entries that any process has recorded since the last call. Skips torn lines.

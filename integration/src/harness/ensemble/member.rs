@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use super::WAIT_TIMEOUT;
 use super::member_spec::MemberSpec;
-use crate::harness::four_letter::{self, ServerHealth};
+use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::process;
 use crate::harness::software::ServerSoftware;
 
@@ -165,9 +165,9 @@ impl MemberProcess {
     }
 
     /// Returns the state reported by `srvr`, or `None` if the member does not respond or is not serving.
-    pub fn health(&self) -> Option<ServerHealth> {
+    pub fn health(&self) -> Option<SrvrStatus> {
         self.pid()?;
-        ServerHealth::parse(&self.four_letter_word("srvr").ok()?)
+        SrvrStatus::parse(&self.four_letter_word("srvr").ok()?)
     }
 
     /// Returns true if the member reports itself as the leader.

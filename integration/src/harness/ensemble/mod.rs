@@ -30,7 +30,7 @@ use std::{io, thread};
 use menagerie_core::wire::Zxid;
 use tempfile::TempDir;
 
-use super::four_letter::ServerHealth;
+use super::four_letter::SrvrStatus;
 use super::software::ServerSoftware;
 
 pub use builder::ProcessEnsembleBuilder;
@@ -177,7 +177,7 @@ impl ProcessEnsemble {
     }
 
     /// Waits until member `id` serves as a leader, follower or observer.
-    pub fn wait_until_serving(&mut self, id: i64) -> io::Result<ServerHealth> {
+    pub fn wait_until_serving(&mut self, id: i64) -> io::Result<SrvrStatus> {
         let serves = |mode: &str| matches!(mode, "leader" | "follower" | "observer");
         self.wait(&format!("member {id} does not serve"), |ensemble| {
             ensemble.member(id).health().filter(|health| serves(&health.mode))

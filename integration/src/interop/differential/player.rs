@@ -18,7 +18,7 @@ use super::encode::{self, ZxidContext};
 use super::line::TranscriptLine;
 use super::schema::{self, OpSpec};
 use super::step::{ConnectParams, ScriptOp, ScriptRequest, ScriptStep, StepAction};
-use crate::harness::four_letter::{self, ServerHealth};
+use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::raw::{RawConnection, is_hang_up};
 
 /// The clients of one server, and the output that they have received.
@@ -332,6 +332,6 @@ fn closes_connection(line: &TranscriptLine) -> bool {
 /// Returns the last zxid of the server at `port`.
 fn last_zxid(port: u16) -> io::Result<i64> {
     let answer = four_letter::send(port, "srvr")?;
-    let zxid = ServerHealth::parse(&answer).map(|health| health.zxid.0);
+    let zxid = SrvrStatus::parse(&answer).map(|health| health.zxid.0);
     zxid.ok_or_else(|| io::Error::other(format!("no zxid in the srvr output: {answer}")))
 }

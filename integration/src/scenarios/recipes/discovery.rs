@@ -24,9 +24,9 @@ pub struct DiscoveryScenario;
 struct PreviousRegistration(i64, String);
 
 /// Updates the session of the `PreviousRegistration` after a step, because a registration continues across sessions.
-struct SessionRecorder<'a>(&'a RecipeActor);
+struct UpdateSessionOnDrop<'a>(&'a RecipeActor);
 
-impl Drop for SessionRecorder<'_> {
+impl Drop for UpdateSessionOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(PreviousRegistration(_, id)) = self.0.unstash() {
             self.0.stash(PreviousRegistration(self.0.client.session_id(), id));
@@ -41,7 +41,7 @@ impl RecipeScenario for DiscoveryScenario {
     }
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
-        let _recorder = SessionRecorder(actor);
+        let _recorder = UpdateSessionOnDrop(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
         }
@@ -60,7 +60,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let resolver = resolver(actor).await?;
-        let recorder = SessionRecorder(actor);
+        let recorder = UpdateSessionOnDrop(actor);
         let registration = register(actor).await?;
         update(actor, &registration, FINAL).await?;
         while resolve(actor, &resolver)? != vec![FINAL; actor.actors] {

@@ -123,7 +123,7 @@ pub enum ServiceEvent {
 pub struct ServiceModel {
     pub(super) clients: SimClients,
     pub(super) operator: SimOperator,
-    pub(super) trees: trees::SimTrees,
+    pub(super) trees: trees::SimSnapshotTransfers,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.

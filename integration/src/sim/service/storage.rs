@@ -12,8 +12,8 @@ use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, EpochFile, Error, LocalHistory, MemDisk, RecoverOptions, RecoveredData, StartOptions,
-    StartedStorage, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
+    self, Disk, DurableStore, EpochFile, Error, LocalHistory, MemDisk, RecoverOptions, RecoveredData, StartedStorage,
+    StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
@@ -51,7 +51,7 @@ pub struct RealStorage {
     /// The cursor and sessions of the snapshot in progress.
     snapshot_in_progress: Option<(SnapshotCursor, BTreeMap<i64, i32>)>,
     log_dir: &'static Path,
-    options: StartOptions,
+    options: StorageStartOptions,
     planted_bug: Option<ServiceBug>,
     /// The storage faults since the last snapshot installation, each with the changed file if there is only one.
     damages: Vec<Option<PathBuf>>,
@@ -76,7 +76,7 @@ impl RealStorage {
         // Preallocate little, so that crashes often hit a log file while it grows.
         let force_sync = run.planted_bug != Some(ServiceBug::LogNotSynced);
         let log = TxnLogOptions { pre_alloc_bytes: 4096, force_sync, ..TxnLogOptions::default() };
-        let options = StartOptions {
+        let options = StorageStartOptions {
             is_member: true,
             autocreate: run.autocreates(),
             is_declared_new: !run.autocreates(),

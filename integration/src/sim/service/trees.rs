@@ -25,7 +25,7 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 
 /// The snapshots in transit and the state of the corruption fault.
 #[derive(Debug, Default)]
-pub struct SimTrees {
+pub struct SimSnapshotTransfers {
     /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
     sending: BTreeMap<LinkId, (MemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
     received: BTreeMap<LinkId, TreeImage>,

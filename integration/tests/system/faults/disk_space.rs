@@ -99,7 +99,7 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
         "{}",
         server.log_tail()
     );
-    let applied = four_letter::ServerHealth::parse(&four_letter::send(server.port(), "srvr")?).ok_or("no zxid")?.zxid;
+    let applied = four_letter::SrvrStatus::parse(&four_letter::send(server.port(), "srvr")?).ok_or("no zxid")?.zxid;
     writer.abort();
     server.kill()?;
     assert!(offline::files(disk.path(), "log.")?[0].ends_with("log.1"));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{Incident, IncidentScene};
+use menagerie_integration::faults::incident::{Incident, IncidentFixture};
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::SoftwarePair;
@@ -47,7 +47,7 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
 
 /// Plants `incident`, and waits until both tools name it. Prints the times, which a slow machine must not fail on.
 fn check_incident(incident: Incident, kind: &str, title: &str, details: &[&str]) -> TestResult {
-    let mut scene = IncidentScene::start()?;
+    let mut scene = IncidentFixture::start()?;
     // Fill the five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
     let healthy = top_json(scene.top()?)?;

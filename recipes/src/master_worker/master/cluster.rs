@@ -13,15 +13,15 @@ use menagerie_core::client::EventKind;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
-use super::ready::{Name, Rank, ReadyQueues, Risk};
+use super::ready::{CrashRisk, Name, Rank, ReadyQueues};
 use crate::master_worker::batch::Op;
 use crate::master_worker::paths::{ClusterPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{Assignment, Transition, is_finished};
+use crate::master_worker::transition::{Assignment, AssignmentEnd, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(super) struct ClusterState {
     paths: Arc<ClusterPaths>,
     default_result_ttl: Duration,
     pub(super) tasks: BTreeMap<Name, TaskEntry>,
@@ -29,7 +29,7 @@ pub(super) struct Cluster {
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<Name, Vec<Name>>,
     /// The tasks whose risk is not `Normal`. There usually are none.
-    pub(super) risks: BTreeMap<Name, Risk>,
+    pub(super) risks: BTreeMap<Name, CrashRisk>,
     pub(super) ready: ReadyQueues,
     /// The ends of delays and of result lifetimes.
     timers: BTreeSet<(Instant, Name)>,
@@ -37,7 +37,7 @@ pub(super) struct Cluster {
     pub(super) stale_workers: BTreeSet<Name>,
     /// The writes other than assignments that are due. Any change to a task discards its entry.
     pub(super) repairs: BTreeMap<Name, Repair>,
-    /// The tasks that events have changed since the last call of [`Cluster::settle`].
+    /// The tasks that events have changed since the last call of [`ClusterState::settle`].
     touched: BTreeSet<Name>,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Cluster {
 pub(super) struct TaskEntry {
     kind: Name,
     rank: Rank,
-    risk: Risk,
+    risk: CrashRisk,
     pub(super) version: i32,
     result_ttl: Duration,
     is_finished: bool,
@@ -58,7 +58,7 @@ pub(super) struct TaskEntry {
 pub(super) struct WorkerEntry {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
-    pub(super) assigned: BTreeMap<Name, Holding>,
+    pub(super) assigned: BTreeMap<Name, AssignmentState>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
@@ -69,7 +69,7 @@ pub(super) struct WorkerEntry {
 
 /// The state of an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holding {
+pub(super) enum AssignmentState {
     Live,
     /// The registration that received the assignment is gone.
     Orphaned {
@@ -80,7 +80,7 @@ pub(super) enum Holding {
 /// A write that restores an invariant for one task.
 #[derive(Debug)]
 pub(super) enum Repair {
-    EndAssignment(Box<Transition>),
+    EndAssignment(Box<AssignmentEnd>),
     /// Deletes a task whose result has expired.
     Expire(Vec<Op>),
 }
@@ -101,9 +101,9 @@ pub(super) struct TaskRead {
     pub(super) status: Option<Stat>,
 }
 
-impl Cluster {
+impl ClusterState {
     pub(super) fn new(paths: Arc<ClusterPaths>, default_result_ttl: Duration) -> Self {
-        Cluster {
+        ClusterState {
             paths,
             default_result_ttl,
             tasks: BTreeMap::new(),
@@ -119,7 +119,7 @@ impl Cluster {
         }
     }
 
-    /// Applies the event for a znode below one of the watched directories. Call [`Cluster::settle`] afterwards.
+    /// Applies the event for a znode below one of the watched directories. Call [`ClusterState::settle`] afterwards.
     pub(super) fn on_event(&mut self, kind: EventKind, path: &str) {
         if let Some(rest) = relative(path, &self.paths.tasks) {
             self.on_task_event(kind, rest);
@@ -227,7 +227,7 @@ impl Cluster {
         let entry = TaskEntry {
             kind: record.kind.as_str().into(),
             rank: Rank { priority: Reverse(record.options.priority), czxid: stat.czxid, task: Arc::clone(task) },
-            risk: Risk::of(&record.history),
+            risk: CrashRisk::of(&record.history),
             version: stat.version,
             result_ttl,
             is_finished: is_finished(&stat),
@@ -235,7 +235,7 @@ impl Cluster {
             is_ready: false,
             timer: None,
         };
-        if entry.risk != Risk::Normal {
+        if entry.risk != CrashRisk::Normal {
             self.risks.insert(Arc::clone(task), entry.risk);
         }
         self.tasks.insert(Arc::clone(task), entry);
@@ -254,7 +254,7 @@ impl Cluster {
 
     fn unassign(&mut self, task: &Name, holders: &[Name]) {
         if let Some(worker) = holders.first() {
-            let transition = Transition::unassign(&self.paths, worker, task);
+            let transition = AssignmentEnd::unassign(&self.paths, worker, task);
             self.repairs.insert(Arc::clone(task), Repair::EndAssignment(Box::new(transition)));
         }
     }
@@ -271,8 +271,8 @@ impl Cluster {
     /// Takes an unfinished task back from a worker that has died, if one has it.
     fn recover(&mut self, task: &Name, holders: &[Name], version: i32, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
-            Holding::Orphaned { was_alone } => Some((worker, *was_alone)),
-            Holding::Live => None,
+            AssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),
+            AssignmentState::Live => None,
         });
         if let Some((worker, was_alone)) = orphaned {
             let assignment = Assignment { worker: worker.to_string(), task: task.to_string(), version, record };
@@ -286,7 +286,7 @@ impl Cluster {
         &mut self,
         worker: &Name,
         registration: Option<(WorkerRecord, Stat)>,
-        inbox: Option<BTreeMap<Name, Holding>>,
+        inbox: Option<BTreeMap<Name, AssignmentState>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();
         let before: Vec<_> = entry.assigned.keys().cloned().collect();
@@ -313,7 +313,7 @@ impl Cluster {
         if assigned.contains_key(task) {
             return false;
         }
-        assigned.insert(Arc::clone(task), Holding::Live);
+        assigned.insert(Arc::clone(task), AssignmentState::Live);
         self.holders.entry(Arc::clone(task)).or_default().push(Arc::clone(worker));
         self.unschedule(task);
         true

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, WorkerEntry};
-use super::ready::{Name, Risk};
+use super::cluster::{ClusterState, WorkerEntry};
+use super::ready::{CrashRisk, Name};
 use crate::master_worker::record::WorkerRecord;
 
 /// At most one in this many workers is reserved for isolated tasks, rounded up.
@@ -19,8 +19,8 @@ const WORKERS_PER_RESERVATION: usize = 3;
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The assignments for the master's next multi.
-pub(super) struct Dispatch<'a> {
-    cluster: &'a mut Cluster,
+pub(super) struct AssignmentPlan<'a> {
+    cluster: &'a mut ClusterState,
     /// The master's count of assignments, which rotates among equally loaded workers.
     turn: &'a mut u64,
     now: Instant,
@@ -29,13 +29,18 @@ pub(super) struct Dispatch<'a> {
     planned: Vec<(Name, Name)>,
 }
 
-impl<'a> Dispatch<'a> {
+impl<'a> AssignmentPlan<'a> {
     /// Makes at most `limit` assignments in `cluster`, and returns them as `(worker, task)` pairs.
-    pub(super) fn plan(cluster: &'a mut Cluster, turn: &'a mut u64, now: Instant, limit: usize) -> Vec<(Name, Name)> {
+    pub(super) fn plan(
+        cluster: &'a mut ClusterState,
+        turn: &'a mut u64,
+        now: Instant,
+        limit: usize,
+    ) -> Vec<(Name, Name)> {
         if cluster.ready.is_idle() {
             return Vec::new();
         }
-        let mut dispatch = Dispatch { cluster, turn, now, limit, planned: Vec::new() };
+        let mut dispatch = AssignmentPlan { cluster, turn, now, limit, planned: Vec::new() };
         let unreserved = dispatch.reserve_workers();
         dispatch.fill_workers(unreserved);
         dispatch.planned
@@ -46,9 +51,9 @@ impl<'a> Dispatch<'a> {
         let cluster = &*self.cluster;
         let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
         let (busy, mut workers): (Vec<_>, Vec<_>) =
-            available.partition(|(_, worker)| self.count(worker, Risk::Isolated) > 0);
+            available.partition(|(_, worker)| self.count(worker, CrashRisk::Isolated) > 0);
         let max_reserved = (busy.len() + workers.len()).div_ceil(WORKERS_PER_RESERVATION);
-        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(Risk::Isolated));
+        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(CrashRisk::Isolated));
         if wanted > 0 {
             workers.sort_by_key(|(_, worker)| {
                 (!worker.assigned.is_empty(), worker.reserved_since.is_none(), worker.assigned.len())
@@ -57,7 +62,7 @@ impl<'a> Dispatch<'a> {
         let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
         let mut unreserved = Vec::new();
         for name in workers {
-            let task = if wanted > 0 { self.first_task(&name, &[Risk::Isolated]) } else { None };
+            let task = if wanted > 0 { self.first_task(&name, &[CrashRisk::Isolated]) } else { None };
             let Some(worker) = self.cluster.workers.get_mut(&name) else { continue };
             let Some(task) = task else {
                 worker.reserved_since = None;
@@ -80,8 +85,11 @@ impl<'a> Dispatch<'a> {
         while self.planned.len() < self.limit
             && let Some(Reverse((_, _, name))) = heap.pop()
         {
-            let risks: &[Risk] =
-                if self.takes_suspects(&name) { &[Risk::Normal, Risk::Suspect] } else { &[Risk::Normal] };
+            let risks: &[CrashRisk] = if self.takes_suspects(&name) {
+                &[CrashRisk::Normal, CrashRisk::Suspect]
+            } else {
+                &[CrashRisk::Normal]
+            };
             if let Some(task) = self.first_task(&name, risks) {
                 self.assign(&name, task);
                 heap.extend(self.order(name));
@@ -100,12 +108,12 @@ impl<'a> Dispatch<'a> {
     fn takes_suspects(&self, name: &Name) -> bool {
         let has_room = |worker: &WorkerEntry| {
             self.available(name, worker)
-                .is_some_and(|record| self.count(worker, Risk::Suspect) < record.slots.div_ceil(2))
+                .is_some_and(|record| self.count(worker, CrashRisk::Suspect) < record.slots.div_ceil(2))
         };
-        self.cluster.ready.count(Risk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
+        self.cluster.ready.count(CrashRisk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
     }
 
-    fn first_task(&self, name: &Name, risks: &[Risk]) -> Option<Name> {
+    fn first_task(&self, name: &Name, risks: &[CrashRisk]) -> Option<Name> {
         let (record, _) = self.cluster.workers.get(name)?.registration.as_ref()?;
         self.cluster.ready.first(record, risks)
     }
@@ -117,7 +125,7 @@ impl<'a> Dispatch<'a> {
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
     }
 
-    fn count(&self, worker: &WorkerEntry, risk: Risk) -> usize {
+    fn count(&self, worker: &WorkerEntry, risk: CrashRisk) -> usize {
         if self.cluster.risks.is_empty() {
             return 0;
         }
@@ -145,7 +153,7 @@ mod tests {
     use crate::master_worker::paths::ClusterPaths;
 
     struct Fixture {
-        cluster: Cluster,
+        cluster: ClusterState,
         turn: u64,
         now: Instant,
     }
@@ -153,7 +161,7 @@ mod tests {
     impl Fixture {
         /// Creates the workers `a`, `b` and so on with the given records.
         fn new(workers: &[&'static str]) -> Self {
-            let mut cluster = Cluster::new(ClusterPaths::new("/"), Duration::ZERO);
+            let mut cluster = ClusterState::new(ClusterPaths::new("/"), Duration::ZERO);
             for (name, record) in ('a'..).zip(workers) {
                 let registration = (WorkerRecord::decode(&(*record).into()), Stat::default());
                 cluster.on_worker_read(&name.to_string().into(), Some(registration), Some(BTreeMap::new()));
@@ -169,7 +177,7 @@ mod tests {
                 let read = TaskRead { data: (*data).into(), stat, status: None };
                 self.cluster.on_task_read(&number.to_string().into(), Some(read), self.now, None);
             }
-            let planned = Dispatch::plan(&mut self.cluster, &mut self.turn, self.now, usize::MAX);
+            let planned = AssignmentPlan::plan(&mut self.cluster, &mut self.turn, self.now, usize::MAX);
             planned.iter().map(|(worker, task)| [&**worker, &**task].concat()).collect::<Vec<_>>().join(" ")
         }
 

@@ -16,7 +16,7 @@ pub(super) type Name = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Risk {
+pub(super) enum CrashRisk {
     Normal,
     /// A worker has died while it had this task and others.
     Suspect,
@@ -24,12 +24,12 @@ pub(super) enum Risk {
     Isolated,
 }
 
-impl Risk {
+impl CrashRisk {
     pub(super) fn of(history: &TaskHistory) -> Self {
         match (history.isolate, history.deaths) {
-            (true, _) => Risk::Isolated,
-            (false, 0) => Risk::Normal,
-            (false, _) => Risk::Suspect,
+            (true, _) => CrashRisk::Isolated,
+            (false, 0) => CrashRisk::Normal,
+            (false, _) => CrashRisk::Suspect,
         }
     }
 }
@@ -45,23 +45,23 @@ pub(super) struct Rank {
 /// Maps each task to the time since which it has been ready.
 type ReadyQueue = BTreeMap<Rank, Instant>;
 
-/// One queue for each kind and each [`Risk`].
+/// One queue for each kind and each [`CrashRisk`].
 #[derive(Debug, Default)]
 pub(super) struct ReadyQueues(BTreeMap<Name, [ReadyQueue; 3]>);
 
 impl ReadyQueues {
-    pub(super) fn insert(&mut self, kind: &Name, risk: Risk, rank: Rank, since: Instant) {
+    pub(super) fn insert(&mut self, kind: &Name, risk: CrashRisk, rank: Rank, since: Instant) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
 
-    pub(super) fn remove(&mut self, kind: &str, risk: Risk, rank: &Rank) {
+    pub(super) fn remove(&mut self, kind: &str, risk: CrashRisk, rank: &Rank) {
         if let Some(queues) = self.0.get_mut(kind) {
             queues[risk as usize].remove(rank);
         }
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[Risk]) -> Option<Name> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[CrashRisk]) -> Option<Name> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
@@ -72,7 +72,7 @@ impl ReadyQueues {
         self.0.keys()
     }
 
-    pub(super) fn count(&self, risk: Risk) -> usize {
+    pub(super) fn count(&self, risk: CrashRisk) -> usize {
         self.0.values().map(|queues| queues[risk as usize].len()).sum()
     }
 

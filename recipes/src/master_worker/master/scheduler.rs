@@ -13,8 +13,8 @@ use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::cluster::{Cluster, Holding, Repair, TaskRead, WorkerEntry};
-use super::dispatch::Dispatch;
+use super::cluster::{AssignmentState, ClusterState, Repair, TaskRead, WorkerEntry};
+use super::dispatch::AssignmentPlan;
 use super::feed::EventFeed;
 use super::ready::Name;
 use super::term::Term;
@@ -42,7 +42,7 @@ pub(super) struct Scheduler<'a> {
     term: &'a Term,
     listener: &'a EventCallback<MasterEvent>,
     feed: EventFeed,
-    cluster: Cluster,
+    cluster: ClusterState,
     reader: BatchReader,
     writer: BatchWriter,
     needs_listing: bool,
@@ -58,7 +58,7 @@ pub(super) struct Scheduler<'a> {
 }
 
 /// One item of the master's multi.
-enum Change {
+enum PlannedWrite {
     Repair(Name),
     Assign { worker: Name, task: Name, ops: [Op; 3] },
     RemoveInbox { worker: Name, ops: [Op; 1] },
@@ -75,7 +75,7 @@ impl<'a> Scheduler<'a> {
             term,
             listener,
             feed: EventFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
-            cluster: Cluster::new(Arc::clone(paths), result_ttl),
+            cluster: ClusterState::new(Arc::clone(paths), result_ttl),
             reader: BatchReader::new(),
             writer: BatchWriter::new(),
             needs_listing: true,
@@ -200,7 +200,8 @@ impl<'a> Scheduler<'a> {
         let known = self.cluster.workers.get(worker).and_then(|entry| entry.registration.as_ref());
         if known.map(|(_, stat)| stat.czxid) != registered {
             if known.is_some() {
-                let orphans = inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != Holding::Live).count();
+                let orphans =
+                    inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != AssignmentState::Live).count();
                 info!(%worker, orphans, "worker left");
                 self.listener.emit(MasterEvent::WorkerLeft { worker: worker.to_string(), orphans });
             }
@@ -217,7 +218,7 @@ impl<'a> Scheduler<'a> {
         &mut self,
         worker: &str,
         registered: Option<Zxid>,
-    ) -> Result<Option<BTreeMap<Name, Holding>>, Error> {
+    ) -> Result<Option<BTreeMap<Name, AssignmentState>>, Error> {
         let Term { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
@@ -231,7 +232,7 @@ impl<'a> Scheduler<'a> {
         let orphans = created.iter().filter(|(_, czxid)| is_orphaned(*czxid)).count();
         let holding = |czxid: Zxid| {
             let was_alone = orphans == 1 && inbox.mzxid <= czxid;
-            if is_orphaned(czxid) { Holding::Orphaned { was_alone } } else { Holding::Live }
+            if is_orphaned(czxid) { AssignmentState::Orphaned { was_alone } } else { AssignmentState::Live }
         };
         Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))
     }
@@ -275,19 +276,19 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Chooses the changes for one multi. Repairs get at most half of it, so that they cannot delay all assignments.
-    fn plan(&mut self) -> Vec<Change> {
+    fn plan(&mut self) -> Vec<PlannedWrite> {
         let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
         let repairs = self.cluster.repairs.keys().take(limit.div_ceil(2));
-        let mut changes: Vec<_> = repairs.cloned().map(Change::Repair).collect();
+        let mut changes: Vec<_> = repairs.cloned().map(PlannedWrite::Repair).collect();
         let departed = self.cluster.workers.iter().filter(|(name, worker)| {
             is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
         });
-        changes.extend(departed.map(|(worker, _)| Change::RemoveInbox {
+        changes.extend(departed.map(|(worker, _)| PlannedWrite::RemoveInbox {
             worker: Arc::clone(worker),
             ops: [Op::Delete(paths.inbox(worker))],
         }));
         let limit = limit.saturating_sub(changes.len());
-        for (worker, task) in Dispatch::plan(&mut self.cluster, &mut self.turn, now, limit) {
+        for (worker, task) in AssignmentPlan::plan(&mut self.cluster, &mut self.turn, now, limit) {
             let registration = self.cluster.workers.get(&worker).and_then(|entry| entry.registration.as_ref());
             let worker_version = registration.map_or(0, |(_, stat)| stat.version);
             let task_version = self.cluster.tasks.get(&task).map_or(0, |entry| entry.version);
@@ -296,29 +297,29 @@ impl<'a> Scheduler<'a> {
                 Op::Check(paths.task(&task), Version::Is(task_version)),
                 Op::Create(paths.assignment(&worker, &task), Bytes::new()),
             ];
-            changes.push(Change::Assign { worker, task, ops });
+            changes.push(PlannedWrite::Assign { worker, task, ops });
         }
         changes
     }
 
-    async fn write(&mut self, changes: Vec<Change>) -> Result<Option<Deposed>, Error> {
+    async fn write(&mut self, changes: Vec<PlannedWrite>) -> Result<Option<Deposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
-            Change::Repair(task) => repairs.get(task).map_or(&[][..], Repair::ops),
-            Change::Assign { ops, .. } => &ops[..],
-            Change::RemoveInbox { ops, .. } => &ops[..],
+            PlannedWrite::Repair(task) => repairs.get(task).map_or(&[][..], Repair::ops),
+            PlannedWrite::Assign { ops, .. } => &ops[..],
+            PlannedWrite::RemoveInbox { ops, .. } => &ops[..],
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
         let committed = if matches!(outcome, BatchOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {
-                Change::Repair(task) if index < committed => {
+                PlannedWrite::Repair(task) if index < committed => {
                     if let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
                         transition.report();
                     }
                 }
-                Change::Assign { worker, task, .. } if index >= committed => {
+                PlannedWrite::Assign { worker, task, .. } if index >= committed => {
                     self.cluster.remove_assignment(worker, task);
                     self.cluster.make_ready(task);
                     if matches!(outcome, BatchOutcome::Unknown(_)) {
@@ -326,7 +327,7 @@ impl<'a> Scheduler<'a> {
                         self.cluster.mark_stale(Arc::clone(task));
                     }
                 }
-                Change::RemoveInbox { worker, .. } => self.cluster.stale_workers.extend([Arc::clone(worker)]),
+                PlannedWrite::RemoveInbox { worker, .. } => self.cluster.stale_workers.extend([Arc::clone(worker)]),
                 _ => {}
             }
         }
@@ -336,7 +337,7 @@ impl<'a> Scheduler<'a> {
             BatchOutcome::Unknown(_) => self.needs_listing = true,
             BatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
             BatchOutcome::TooLarge(limit) => {
-                if let Change::Repair(task) = &changes[0]
+                if let PlannedWrite::Repair(task) = &changes[0]
                     && let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
@@ -349,11 +350,11 @@ impl<'a> Scheduler<'a> {
         Ok(None)
     }
 
-    async fn on_rejection(&mut self, change: &Change, op: usize, error: &Error) {
+    async fn on_rejection(&mut self, change: &PlannedWrite, op: usize, error: &Error) {
         let Term { client, paths, .. } = self.term;
         debug!(%error, "master's multi was rejected");
         let worker = match change {
-            Change::Repair(task) => {
+            PlannedWrite::Repair(task) => {
                 if !make_room_for_dead_letter(client, paths, error).await {
                     self.cluster.repairs.remove(task);
                     if is_obsolete(paths, error) {
@@ -364,8 +365,10 @@ impl<'a> Scheduler<'a> {
                 }
                 return;
             }
-            Change::Assign { task, .. } if op == CHECK_TASK_OP => return self.cluster.mark_stale(Arc::clone(task)),
-            Change::Assign { worker, .. } | Change::RemoveInbox { worker, .. } => worker,
+            PlannedWrite::Assign { task, .. } if op == CHECK_TASK_OP => {
+                return self.cluster.mark_stale(Arc::clone(task));
+            }
+            PlannedWrite::Assign { worker, .. } | PlannedWrite::RemoveInbox { worker, .. } => worker,
         };
         self.cluster.stale_workers.insert(Arc::clone(worker));
         if !is_conflict(error)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::Cluster;
+use super::cluster::ClusterState;
 use super::ready::Name;
 
 /// How long a kind may lack a worker before the first warning. Workers often start a little later than the master.
@@ -19,7 +19,7 @@ pub(super) struct UnhandledKinds(BTreeMap<Name, Instant>);
 
 impl UnhandledKinds {
     /// Returns the kinds for which a warning is due.
-    pub(super) fn due(&mut self, cluster: &Cluster, now: Instant) -> Vec<Name> {
+    pub(super) fn due(&mut self, cluster: &ClusterState, now: Instant) -> Vec<Name> {
         let (earlier, mut due) = (std::mem::take(&mut self.0), Vec::new());
         for kind in cluster.ready.kinds() {
             let mut registrations = cluster.workers.values().filter_map(|worker| worker.registration.as_ref());
@@ -49,7 +49,7 @@ mod tests {
     /// Regression test: a task with a misspelled kind waited forever without a warning.
     #[test]
     fn kind_without_a_worker_is_reported_at_intervals() {
-        let (mut cluster, start) = (Cluster::new(ClusterPaths::new("/"), Duration::ZERO), Instant::now());
+        let (mut cluster, start) = (ClusterState::new(ClusterPaths::new("/"), Duration::ZERO), Instant::now());
         let registration = (WorkerRecord::decode(&"kinds=resize".into()), Stat::default());
         cluster.on_worker_read(&"w1".into(), Some(registration), Some(BTreeMap::new()));
         for kind in ["resize", "rezise"] {

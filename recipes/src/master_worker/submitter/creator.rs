@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::receipt::{self, Resolution, UsedReceipts};
+use super::receipt::{self, LostMultiOutcome, UsedReceipts};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
@@ -44,13 +44,13 @@ pub(super) struct CreateRequest {
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
-pub(super) struct Creator<'a> {
+pub(super) struct TaskCreator<'a> {
     client: &'a Client,
     paths: &'a ClusterPaths,
     receipts: &'a UsedReceipts,
     queue: VecDeque<CreateRequest>,
     writer: BatchWriter,
-    counter: Option<CounterReading>,
+    counter: Option<SequenceLowerBound>,
     /// The highest zxid that the client has seen in any session.
     last_zxid: Zxid,
     has_overflowed: bool,
@@ -60,15 +60,15 @@ pub(super) struct Creator<'a> {
 
 /// A lower bound for the sequence numbers of the next multi.
 #[derive(Clone, Copy)]
-struct CounterReading {
+struct SequenceLowerBound {
     number: u32,
     at: Instant,
 }
 
-impl<'a> Creator<'a> {
+impl<'a> TaskCreator<'a> {
     pub(super) fn new(client: &'a Client, paths: &'a ClusterPaths, receipts: &'a UsedReceipts) -> Self {
         let (queue, writer) = (VecDeque::new(), BatchWriter::new());
-        Creator {
+        TaskCreator {
             client,
             paths,
             receipts,
@@ -223,12 +223,12 @@ impl<'a> Creator<'a> {
         let lowest = self.counter.take().map_or(0, |counter| counter.number);
         let is_sequential = |item: &Vec<Op>| matches!(item[0], Op::CreateSequential(..));
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
-            Ok(Resolution::NotApplied) => return self.receipts.add(receipt),
-            Ok(Resolution::Applied(zxid)) if items.iter().any(is_sequential) => {
+            Ok(LostMultiOutcome::NotApplied) => return self.receipts.add(receipt),
+            Ok(LostMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
                 receipt::find_tasks(&client, paths, zxid, lowest, items.len() as u32).await
             }
-            Ok(Resolution::Applied(_)) => Ok(Vec::new()),
-            Ok(Resolution::Expired) => Err(source),
+            Ok(LostMultiOutcome::Applied(_)) => Ok(Vec::new()),
+            Ok(LostMultiOutcome::Expired) => Err(source),
             Err(error) => Err(error),
         };
         self.receipts.add(receipt);
@@ -269,7 +269,7 @@ impl<'a> Creator<'a> {
         let number = tasks.map_or(0, receipt::next_number);
         self.last_zxid = self.last_zxid.max(tasks.map_or(Zxid(0), |stat| stat.pzxid));
         self.has_overflowed |= number >= MAX_SERVER_NUMBER;
-        self.counter = Some(CounterReading { number, at: Instant::now() });
+        self.counter = Some(SequenceLowerBound { number, at: Instant::now() });
     }
 
     fn reply(&mut self, count: usize, mut answer: impl FnMut(&CreateRequest) -> Result<String, Error>) {

@@ -9,7 +9,7 @@ use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{DeleteRequest, ReadRequest, delete_tasks, read_statuses};
-use super::creator::{CreateRequest, Creator};
+use super::creator::{CreateRequest, TaskCreator};
 use super::receipt::UsedReceipts;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -19,13 +19,13 @@ use crate::master_worker::record::{StatusRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
 #[derive(Default)]
-struct Drivers(Mutex<BTreeMap<String, Weak<Driver>>>);
+struct SubmitDrivers(Mutex<BTreeMap<String, Weak<SubmitDriver>>>);
 
 /// The sending side of the background task, which ends when this is dropped or the client ends.
 ///
 /// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries.
 #[derive(Debug)]
-pub(super) struct Driver {
+pub(super) struct SubmitDriver {
     pub(super) client: Client,
     pub(super) paths: Arc<ClusterPaths>,
     creates: mpsc::UnboundedSender<CreateRequest>,
@@ -33,13 +33,13 @@ pub(super) struct Driver {
     deletes: mpsc::UnboundedSender<DeleteRequest>,
 }
 
-impl Driver {
+impl SubmitDriver {
     /// Returns the driver for the cluster at `root`, and starts it if necessary.
     pub(super) fn get(client: &Client, root: &str) -> Arc<Self> {
         let drivers = if client.is_bound() {
-            client.extension(Drivers::default)
+            client.extension(SubmitDrivers::default)
         } else {
-            client.client_extension(Drivers::default)
+            client.client_extension(SubmitDrivers::default)
         };
         // No code panics while holding this lock.
         let mut drivers = drivers.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -47,7 +47,7 @@ impl Driver {
         if let Some(driver) = drivers.get(&key).and_then(Weak::upgrade) {
             return driver;
         }
-        let driver = Arc::new(Driver::start(client.clone(), ClusterPaths::new(root)));
+        let driver = Arc::new(SubmitDriver::start(client.clone(), ClusterPaths::new(root)));
         drivers.retain(|_, driver| driver.strong_count() > 0);
         drivers.insert(key, Arc::downgrade(&driver));
         driver
@@ -57,7 +57,7 @@ impl Driver {
         let (creates, create_requests) = mpsc::unbounded_channel();
         let (reads, read_requests) = mpsc::unbounded_channel();
         let (deletes, delete_requests) = mpsc::unbounded_channel();
-        let driver = Driver { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
+        let driver = SubmitDriver { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
         // The client drops spawned work soon after it has ended. Waiting for its state instead would wake the loops on
         // every reconnect, in an order that simulations cannot reproduce.
         let (mut is_alive, ended) = oneshot::channel::<()>();
@@ -66,7 +66,7 @@ impl Driver {
         driver.client.spawn_on_session_thread(async move {
             let receipts = UsedReceipts::default();
             let serve = futures_util::future::join3(
-                Creator::new(&client, &paths, &receipts).run(create_requests),
+                TaskCreator::new(&client, &paths, &receipts).run(create_requests),
                 read_statuses(&client, read_requests),
                 delete_tasks(&client, &paths, &receipts, delete_requests),
             );

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use menagerie_core::wire::CreateMode;
 
-use super::driver::Driver;
+use super::driver::SubmitDriver;
 use super::status::{self, TaskStatus};
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
@@ -38,7 +38,7 @@ pub(super) const DECODE_RAW: Decode<Bytes> = |output| Ok(output.clone());
 /// # Ok(()) });
 /// ```
 pub struct TaskHandle<O> {
-    driver: Arc<Driver>,
+    driver: Arc<SubmitDriver>,
     name: String,
     decode: Decode<O>,
     /// The outcome, which is stored here before the task is deleted. All clones share it.
@@ -71,7 +71,12 @@ pub struct CompletedTask<O> {
 }
 
 impl<O> TaskHandle<O> {
-    pub(super) fn new(driver: Arc<Driver>, name: String, decode: Decode<O>, span: Option<Arc<SubmitSpan>>) -> Self {
+    pub(super) fn new(
+        driver: Arc<SubmitDriver>,
+        name: String,
+        decode: Decode<O>,
+        span: Option<Arc<SubmitSpan>>,
+    ) -> Self {
         TaskHandle { driver, name, decode, outcome: Arc::default(), span }
     }
 
@@ -163,7 +168,7 @@ impl<O> fmt::Debug for TaskHandle<O> {
 }
 
 pub(super) fn decode_outcome<O>(
-    driver: &Driver,
+    driver: &SubmitDriver,
     task: &str,
     record: StatusRecord,
     decode: Decode<O>,

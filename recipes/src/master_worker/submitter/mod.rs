@@ -16,12 +16,12 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
 
 pub use self::dead_letter::DeadLetter;
-use self::driver::Driver;
+use self::driver::SubmitDriver;
 pub use self::handle::{CompletedTask, TaskHandle};
 use self::handle::{DECODE_RAW, Decode};
 pub use self::results::TaskResults;
 pub use self::status::TaskStatus;
-use self::submit::Template;
+use self::submit::SubmitTemplate;
 pub use self::submit::{Submit, SubmitAll};
 use super::batch::optional;
 #[cfg(feature = "json")]
@@ -55,7 +55,7 @@ pub struct TaskClient {
     client: Option<Client>,
     root: String,
     /// The driver that was used last. Keeping it alive saves a request for each later submit.
-    driver: Arc<Mutex<Option<Arc<Driver>>>>,
+    driver: Arc<Mutex<Option<Arc<SubmitDriver>>>>,
 }
 
 impl TaskClient {
@@ -76,7 +76,7 @@ impl TaskClient {
     #[cfg(feature = "json")]
     #[expect(clippy::needless_pass_by_value, reason = "a task is usually constructed in the call")]
     pub fn submit<T: TaskKind>(&self, task: T) -> Submit<T::Output> {
-        Template::new(self, T::NAME, kind::decode).one(kind::encode(&task))
+        SubmitTemplate::new(self, T::NAME, kind::decode).one(kind::encode(&task))
     }
 
     /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAll`].
@@ -85,12 +85,13 @@ impl TaskClient {
         &self,
         tasks: impl IntoIterator<Item = T, IntoIter: Send + 'a>,
     ) -> SubmitAll<'a, T::Output> {
-        Template::new(self, T::NAME, kind::decode).many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
+        SubmitTemplate::new(self, T::NAME, kind::decode)
+            .many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
     }
 
     /// Like [`TaskClient::submit`], but the input and the output are bytes.
     pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> Submit<Bytes> {
-        Template::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
+        SubmitTemplate::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
     }
 
     /// Like [`TaskClient::submit_all`], but the inputs and the outputs are bytes.
@@ -99,7 +100,8 @@ impl TaskClient {
         kind: impl Into<String>,
         payloads: impl IntoIterator<Item: Into<Bytes>, IntoIter: Send + 'a>,
     ) -> SubmitAll<'a, Bytes> {
-        Template::new(self, kind, DECODE_RAW).many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
+        SubmitTemplate::new(self, kind, DECODE_RAW)
+            .many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
     }
 
     /// Returns a handle to a task that was submitted earlier, possibly by another process.
@@ -216,8 +218,8 @@ impl TaskClient {
         Ok(TaskHandle::new(self.driver().await?, name, decode, None))
     }
 
-    async fn driver(&self) -> Result<Arc<Driver>, Error> {
-        let driver = Driver::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
+    async fn driver(&self) -> Result<Arc<SubmitDriver>, Error> {
+        let driver = SubmitDriver::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
         // No code panics while holding this lock.
         *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&driver));
         Ok(driver)

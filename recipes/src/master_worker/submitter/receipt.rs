@@ -68,7 +68,7 @@ impl UsedReceipts {
 }
 
 /// The fate of a multi whose reply was lost.
-pub(super) enum Resolution {
+pub(super) enum LostMultiOutcome {
     Applied(Zxid),
     /// The multi was not applied and never will be.
     NotApplied,
@@ -82,7 +82,7 @@ pub(super) async fn resolve(
     paths: &ClusterPaths,
     receipt: &str,
     before: Zxid,
-) -> Result<Resolution, Error> {
+) -> Result<LostMultiOutcome, Error> {
     loop {
         match until_answered(|| client.create(receipt, ABORTED, CreateMode::Persistent)).await {
             Ok(_) => break,
@@ -91,7 +91,7 @@ pub(super) async fn resolve(
                 until_answered(|| client.sync(receipt)).await?;
                 match optional(until_answered(|| client.get_data(receipt)).await)? {
                     Some((data, _)) if data == ABORTED => break,
-                    Some((_, stat)) => return Ok(Resolution::Applied(stat.czxid)),
+                    Some((_, stat)) => return Ok(LostMultiOutcome::Applied(stat.czxid)),
                     None => {}
                 }
             }
@@ -100,7 +100,7 @@ pub(super) async fn resolve(
     }
     let (newest_expired, _) = until_answered(|| client.get_data(&paths.receipts)).await?;
     let may_have_expired = String::from_utf8_lossy(&newest_expired).parse().is_ok_and(|zxid: i64| zxid > before.0);
-    Ok(if may_have_expired { Resolution::Expired } else { Resolution::NotApplied })
+    Ok(if may_have_expired { LostMultiOutcome::Expired } else { LostMultiOutcome::NotApplied })
 }
 
 /// Returns the sequence number that the next child of a znode gets.

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use menagerie_core::client::OneshotWatch;
 use tokio::sync::oneshot;
 
-use super::driver::Driver;
+use super::driver::SubmitDriver;
 use super::handle::{Decode, decode_outcome, is_delivered};
 use crate::common::error::Error;
 use crate::master_worker::record::StatusRecord;
@@ -52,7 +52,7 @@ type IndexedStatus = (usize, Result<(StatusRecord, Option<OneshotWatch>), Error>
 /// ```
 #[must_use = "the tasks are not collected unless the stream is polled"]
 pub struct TaskResults<O> {
-    driver: Arc<Driver>,
+    driver: Arc<SubmitDriver>,
     names: Arc<[Option<String>]>,
     decode: Decode<O>,
     statuses: stream::Fuse<BoxStream<'static, IndexedStatus>>,
@@ -66,7 +66,7 @@ pub struct TaskResults<O> {
 impl<O> TaskResults<O> {
     /// Creates the stream from each task's name, or the reason why it was not submitted.
     pub(super) fn new(
-        driver: Arc<Driver>,
+        driver: Arc<SubmitDriver>,
         submitted: Vec<Result<String, Error>>,
         decode: Decode<O>,
         span: Option<Arc<SubmitSpan>>,

@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Client, OneshotWatch};
 use menagerie_core::wire::Zxid;
 
-use super::driver::Driver;
+use super::driver::SubmitDriver;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{BatchReader, optional};
@@ -173,7 +173,7 @@ pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(S
 /// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
 /// of the task's handle.
 pub(super) fn watch(
-    driver: Arc<Driver>,
+    driver: Arc<SubmitDriver>,
     task: String,
     outcome: Arc<OnceLock<StatusRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
@@ -188,7 +188,7 @@ pub(super) fn watch(
 }
 
 struct StatusWatcher {
-    driver: Arc<Driver>,
+    driver: Arc<SubmitDriver>,
     task: String,
     outcome: Arc<OnceLock<StatusRecord>>,
     last: Option<TaskStatus>,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, ready};
 
 use super::TaskClient;
-use super::driver::Driver;
+use super::driver::SubmitDriver;
 use super::handle::{Decode, TaskHandle};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
@@ -53,7 +53,7 @@ pub(super) type Payloads<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>
 /// ```
 #[must_use = "a task is not submitted until this is awaited"]
 pub struct Submit<O> {
-    template: Template<O>,
+    template: SubmitTemplate<O>,
     payload: Result<Bytes, CodecError>,
     key: Option<String>,
 }
@@ -80,12 +80,12 @@ pub struct Submit<O> {
 /// ```
 #[must_use = "no task is submitted until this is awaited"]
 pub struct SubmitAll<'a, O> {
-    template: Template<O>,
+    template: SubmitTemplate<O>,
     payloads: Payloads<'a>,
 }
 
 /// Everything about a submit except its input.
-pub(super) struct Template<O> {
+pub(super) struct SubmitTemplate<O> {
     tasks: TaskClient,
     record: TaskRecord,
     decode: Decode<O>,
@@ -163,9 +163,13 @@ impl<O> SubmitAll<'_, O> {
     task_options!();
 }
 
-impl<O> Template<O> {
+impl<O> SubmitTemplate<O> {
     pub(super) fn new(tasks: &TaskClient, kind: impl Into<String>, decode: Decode<O>) -> Self {
-        Template { tasks: tasks.clone(), record: TaskRecord { kind: kind.into(), ..TaskRecord::default() }, decode }
+        SubmitTemplate {
+            tasks: tasks.clone(),
+            record: TaskRecord { kind: kind.into(), ..TaskRecord::default() },
+            decode,
+        }
     }
 
     pub(super) fn one(self, payload: Result<Bytes, CodecError>) -> Submit<O> {
@@ -177,7 +181,7 @@ impl<O> Template<O> {
     }
 
     /// Validates the options, selects the client and opens the span.
-    async fn begin(&mut self) -> Result<(Arc<Driver>, Option<Arc<SubmitSpan>>), Error> {
+    async fn begin(&mut self) -> Result<(Arc<SubmitDriver>, Option<Arc<SubmitSpan>>), Error> {
         check_word("task kind", &self.record.kind)?;
         if self.record.options.retry.max_attempts == 0 {
             return Err(Error::Invalid("max_attempts must be at least 1".to_owned()));

@@ -33,7 +33,7 @@ pub struct TaskContext(pub(super) Arc<Attempt>);
 
 /// The state that the attempts of one registration share.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub(super) struct WorkerRegistration {
     /// A handle that is bound to the session that owns the registration.
     pub(super) client: Client,
     pub(super) paths: Arc<ClusterPaths>,
@@ -47,7 +47,7 @@ pub(super) struct Attempt {
     pub(super) assignment: Assignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
-    registration: Arc<Registration>,
+    registration: Arc<WorkerRegistration>,
     /// Set by the handler's start or by a hand-back, whichever comes first.
     is_claimed: AtomicBool,
     is_over: AtomicBool,
@@ -110,7 +110,7 @@ impl TaskContext {
 }
 
 impl Attempt {
-    pub(super) fn new(assignment: Assignment, czxid: Zxid, registration: Arc<Registration>) -> Arc<Self> {
+    pub(super) fn new(assignment: Assignment, czxid: Zxid, registration: Arc<WorkerRegistration>) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
         Arc::new(Attempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{Attempt, Registration, TaskContext};
+use super::context::{Attempt, TaskContext, WorkerRegistration};
 use super::handler::{HandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -31,14 +31,16 @@ use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, NodeRe
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
-use crate::master_worker::transition::{Assignment, Transition, is_finished, is_obsolete, make_room_for_dead_letter};
+use crate::master_worker::transition::{
+    Assignment, AssignmentEnd, is_finished, is_obsolete, make_room_for_dead_letter,
+};
 
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct Inbox<'a> {
     worker: &'a Worker,
-    registration: Arc<Registration>,
+    registration: Arc<WorkerRegistration>,
     path: String,
     slots: &'a HandlerSlots,
     abandoned: watch::Receiver<usize>,
@@ -71,7 +73,7 @@ struct Entry {
 enum Phase {
     /// The handler is running or waiting for a slot.
     Active(ActiveAttempt),
-    Ending(Box<Transition>),
+    Ending(Box<AssignmentEnd>),
 }
 
 /// Cancels its handler when it is dropped.
@@ -145,7 +147,7 @@ impl<'a> Inbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
-        registration: Registration,
+        registration: WorkerRegistration,
         record: &WorkerRecord,
         slots: &'a HandlerSlots,
     ) -> Self {
@@ -236,7 +238,7 @@ impl<'a> Inbox<'a> {
         if self.stale.is_empty() {
             return Ok(());
         }
-        let Registration { client, paths, .. } = &*self.registration;
+        let WorkerRegistration { client, paths, .. } = &*self.registration;
         let name = &self.worker.name;
         let pairs: Vec<_> =
             self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();
@@ -276,7 +278,7 @@ impl<'a> Inbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((data, stat)) = unfinished else {
-            let phase = Phase::Ending(Box::new(Transition::unassign(&self.registration.paths, &worker, &task)));
+            let phase = Phase::Ending(Box::new(AssignmentEnd::unassign(&self.registration.paths, &worker, &task)));
             self.entries.insert(task, Entry { czxid, phase });
             return Ok(None);
         };

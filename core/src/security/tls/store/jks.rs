@@ -4,7 +4,7 @@
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use sha1::{Digest, Sha1};
 
-use super::{StoreContents, StoreDecodeError};
+use super::{KeyStoreContents, KeyStoreDecodeError};
 use crate::wire::Secret;
 
 /// Fixed string that Java mixes into the integrity digest of a store.
@@ -17,20 +17,23 @@ const KEY_PROTECTOR: [u8; 12] = [0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a,
 
 /// Parses a JKS store. Without a password, the digest is not checked and only the certificates are returned, as in
 /// Java.
-pub(in crate::security::tls) fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+pub(in crate::security::tls) fn parse(
+    bytes: &[u8],
+    password: &Secret,
+) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let password = utf16(password);
     let (body, digest) = bytes.split_last_chunk::<DIGEST_LEN>().ok_or_else(corrupt)?;
     if !password.is_empty() && Sha1::digest([&password, WHITENER, body].concat())[..] != digest[..] {
-        return Err(StoreDecodeError::Password);
+        return Err(KeyStoreDecodeError::Password);
     }
     entries(body, &password)
 }
 
 /// Parses the entries of a store, given the bytes before its digest. `password` is in UTF-16BE.
-pub(in crate::security::tls) fn entries(body: &[u8], password: &[u8]) -> Result<StoreContents, StoreDecodeError> {
+pub(in crate::security::tls) fn entries(body: &[u8], password: &[u8]) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let mut input = JksReader(body);
     let (_magic, version) = (input.int()?, input.int()?);
-    let mut contents = StoreContents::default();
+    let mut contents = KeyStoreContents::default();
     for _ in 0..input.int()? {
         let kind = input.int()?;
         let (_alias, _created) = (input.text()?, input.take(8)?);
@@ -49,8 +52,8 @@ pub(in crate::security::tls) fn entries(body: &[u8], password: &[u8]) -> Result<
     Ok(contents)
 }
 
-fn corrupt() -> StoreDecodeError {
-    StoreDecodeError::Other("it starts as a JKS file but is corrupt".into())
+fn corrupt() -> KeyStoreDecodeError {
+    KeyStoreDecodeError::Other("it starts as a JKS file but is corrupt".into())
 }
 
 /// Encodes a password as UTF-16BE, as Java does for JKS.
@@ -60,7 +63,7 @@ fn utf16(password: &Secret) -> Vec<u8> {
 
 /// Decrypts a private key. The payload is a salt, the key XOR-ed with a SHA-1 stream seeded by the salt, and a digest
 /// of the plain key.
-fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, StoreDecodeError> {
+fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, KeyStoreDecodeError> {
     // The DER envelope is a sequence of the algorithm and an octet string, so find the algorithm's OID and read on from
     // there.
     let at = encrypted.windows(KEY_PROTECTOR.len()).position(|window| window == KEY_PROTECTOR).ok_or_else(corrupt)?;
@@ -76,7 +79,7 @@ fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, StoreDecode
         plain.extend(chunk.iter().zip(&stream).map(|(byte, key)| byte ^ key));
     }
     let is_valid = Sha1::digest([password, &plain].concat())[..] == check[..];
-    if is_valid { Ok(plain) } else { Err(StoreDecodeError::Password) }
+    if is_valid { Ok(plain) } else { Err(KeyStoreDecodeError::Password) }
 }
 
 /// Returns the contents of a DER octet string, which must span all of `der`.
@@ -93,28 +96,28 @@ fn octets(der: &[u8]) -> Option<&[u8]> {
 struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], StoreDecodeError> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8], KeyStoreDecodeError> {
         let (taken, rest) = self.0.split_at_checked(length).ok_or_else(corrupt)?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn int(&mut self) -> Result<i32, StoreDecodeError> {
+    fn int(&mut self) -> Result<i32, KeyStoreDecodeError> {
         let bytes = self.take(4)?;
         Ok(bytes.iter().fold(0, |number, byte| number << 8 | i32::from(*byte)))
     }
 
-    fn text(&mut self) -> Result<&'a [u8], StoreDecodeError> {
+    fn text(&mut self) -> Result<&'a [u8], KeyStoreDecodeError> {
         let length = self.take(2)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte));
         self.take(length)
     }
 
-    fn buffer(&mut self) -> Result<&'a [u8], StoreDecodeError> {
+    fn buffer(&mut self) -> Result<&'a [u8], KeyStoreDecodeError> {
         let length = usize::try_from(self.int()?).map_err(|_| corrupt())?;
         self.take(length)
     }
 
-    fn certificate(&mut self, version: i32) -> Result<CertificateDer<'static>, StoreDecodeError> {
+    fn certificate(&mut self, version: i32) -> Result<CertificateDer<'static>, KeyStoreDecodeError> {
         if version > 1 {
             // Skip the certificate type, which is always X.509.
             self.text()?;

@@ -20,7 +20,7 @@ const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// The keys, certificates and revocation lists in a store.
 #[derive(Debug, Default)]
-pub(super) struct StoreContents {
+pub(super) struct KeyStoreContents {
     /// Private keys, each with its certificate chain (leaf first) if the format records one.
     pub(super) keys: Vec<(PrivateKeyDer<'static>, Vec<CertificateDer<'static>>)>,
     /// Certificates that are not part of a key entry.
@@ -30,7 +30,7 @@ pub(super) struct StoreContents {
 
 /// The reason why a store cannot be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum StoreDecodeError {
+pub(super) enum KeyStoreDecodeError {
     #[error("the password is wrong, or the file is corrupt")]
     Password,
     #[error("its key is encrypted with an unsupported scheme: re-encrypt it with `openssl pkcs8 -topk8`")]
@@ -40,13 +40,14 @@ pub(super) enum StoreDecodeError {
 }
 
 /// Reads and decodes a store. Blocks on file I/O.
-pub(super) fn read(store: &CertificateStore) -> Result<StoreContents, TlsError> {
+pub(super) fn read(store: &CertificateStore) -> Result<KeyStoreContents, TlsError> {
     let password = password(store)?;
     let bytes = match &store.location {
         StoreLocation::File(file) => read_file(file)?,
         StoreLocation::Pem(text) => text.clone(),
     };
-    let failed = |origin: String| |reason: StoreDecodeError| TlsError::Content { origin, reason: reason.to_string() };
+    let failed =
+        |origin: String| |reason: KeyStoreDecodeError| TlsError::Content { origin, reason: reason.to_string() };
     let mut contents = parse(&bytes, &password).map_err(failed(store.to_string()))?;
     if let Some(file) = &store.key_file {
         let key_contents = pem::parse(&read_file(file)?, &password).map_err(failed(file.display().to_string()))?;
@@ -63,10 +64,16 @@ pub(super) fn read(store: &CertificateStore) -> Result<StoreContents, TlsError> 
 
 /// Reads the certificate revocation lists in a PEM file.
 pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let error =
-        |reason: StoreDecodeError| TlsError::Content { origin: file.display().to_string(), reason: reason.to_string() };
+    let error = |reason: KeyStoreDecodeError| TlsError::Content {
+        origin: file.display().to_string(),
+        reason: reason.to_string(),
+    };
     let lists = pem::parse(&read_file(file)?, &Secret::default()).map_err(error)?.revocations;
-    if lists.is_empty() { Err(error(StoreDecodeError::Other("it has no `BEGIN X509 CRL`".into()))) } else { Ok(lists) }
+    if lists.is_empty() {
+        Err(error(KeyStoreDecodeError::Other("it has no `BEGIN X509 CRL`".into())))
+    } else {
+        Ok(lists)
+    }
 }
 
 /// Returns the paths of all files that a store is read from.
@@ -78,10 +85,10 @@ pub(super) fn files(store: &CertificateStore) -> impl Iterator<Item = &PathBuf> 
     location.into_iter().chain(&store.key_file).chain(&store.password_file)
 }
 
-fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password),
-        [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreDecodeError::Other(
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(KeyStoreDecodeError::Other(
             "JCEKS is not supported: convert it with `keytool -importkeystore -deststoretype PKCS12`".into(),
         )),
         // PKCS#12 starts with a DER sequence.

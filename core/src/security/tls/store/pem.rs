@@ -13,20 +13,20 @@ use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use sha1::Sha1;
 
-use super::{StoreContents, StoreDecodeError};
+use super::{KeyStoreContents, KeyStoreDecodeError};
 use crate::wire::Secret;
 
 const ENCRYPTED_KEY_MARKERS: (&str, &str) =
     ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "-----END ENCRYPTED PRIVATE KEY-----");
 
 /// Parses the PEM sections in `text` in order, and skips sections of unknown types.
-pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     if String::from_utf8_lossy(text).contains("Proc-Type: 4,ENCRYPTED") {
-        return Err(StoreDecodeError::Cipher);
+        return Err(KeyStoreDecodeError::Cipher);
     }
-    let mut contents = StoreContents::default();
+    let mut contents = KeyStoreContents::default();
     for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text) {
-        let (kind, der) = section.map_err(|error| StoreDecodeError::Other(format!("malformed PEM: {error}")))?;
+        let (kind, der) = section.map_err(|error| KeyStoreDecodeError::Other(format!("malformed PEM: {error}")))?;
         match kind {
             SectionKind::Certificate => contents.certificates.push(CertificateDer::from(der)),
             SectionKind::Crl => contents.revocations.push(der.into()),
@@ -38,28 +38,28 @@ pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<
     }
     for der in encrypted_keys(&String::from_utf8_lossy(text))? {
         if password.is_empty() {
-            return Err(StoreDecodeError::Other("its key is encrypted, but no password is configured".into()));
+            return Err(KeyStoreDecodeError::Other("its key is encrypted, but no password is configured".into()));
         }
         add_key(&mut contents, PrivatePkcs8KeyDer::from(decrypt_pkcs8(&der, password)?).into());
     }
     if contents.keys.is_empty() && contents.certificates.is_empty() && contents.revocations.is_empty() {
-        return Err(StoreDecodeError::Other("it is neither PEM nor PKCS#12 nor JKS".into()));
+        return Err(KeyStoreDecodeError::Other("it is neither PEM nor PKCS#12 nor JKS".into()));
     }
     Ok(contents)
 }
 
-fn add_key(contents: &mut StoreContents, key: PrivateKeyDer<'static>) {
+fn add_key(contents: &mut KeyStoreContents, key: PrivateKeyDer<'static>) {
     contents.keys.push((key, Vec::new()));
 }
 
 /// Extracts the `ENCRYPTED PRIVATE KEY` sections, which rustls's PEM parser does not recognise.
-fn encrypted_keys(text: &str) -> Result<Vec<Vec<u8>>, StoreDecodeError> {
+fn encrypted_keys(text: &str) -> Result<Vec<Vec<u8>>, KeyStoreDecodeError> {
     let keys = text.split(ENCRYPTED_KEY_MARKERS.0).skip(1).map(|after_marker| {
         let body: String =
             after_marker.split(ENCRYPTED_KEY_MARKERS.1).next().unwrap_or_default().split_whitespace().collect();
         STANDARD
             .decode(body)
-            .map_err(|error| StoreDecodeError::Other(format!("its encrypted key is not valid base64: {error}")))
+            .map_err(|error| KeyStoreDecodeError::Other(format!("its encrypted key is not valid base64: {error}")))
     });
     keys.collect()
 }
@@ -69,17 +69,17 @@ const TRIPLE_DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.11354
 
 /// Decrypts a PKCS#8 key and returns it as DER. Supports PBES2, which current OpenSSL writes, and triple DES, which
 /// ZooKeeper reads.
-pub(super) fn decrypt_pkcs8(der: &[u8], password: &Secret) -> Result<Vec<u8>, StoreDecodeError> {
+pub(super) fn decrypt_pkcs8(der: &[u8], password: &Secret) -> Result<Vec<u8>, KeyStoreDecodeError> {
     if let Ok(encrypted) = EncryptedPrivateKeyInfo::from_der(der)
         && encrypted.encryption_algorithm.oid == TRIPLE_DES
     {
-        return decrypt_triple_des(&encrypted, &String::from_utf8_lossy(password)).ok_or(StoreDecodeError::Password);
+        return decrypt_triple_des(&encrypted, &String::from_utf8_lossy(password)).ok_or(KeyStoreDecodeError::Password);
     }
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| StoreDecodeError::Cipher)?;
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| KeyStoreDecodeError::Cipher)?;
     if encrypted.encryption_algorithm.pbes2().is_none() {
-        return Err(StoreDecodeError::Cipher);
+        return Err(KeyStoreDecodeError::Cipher);
     }
-    let decrypted = encrypted.decrypt(&password[..]).map_err(|_| StoreDecodeError::Password)?;
+    let decrypted = encrypted.decrypt(&password[..]).map_err(|_| KeyStoreDecodeError::Password)?;
     Ok(decrypted.as_bytes().to_vec())
 }
 

@@ -3,10 +3,10 @@
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::{StoreContents, StoreDecodeError};
+use super::{KeyStoreContents, KeyStoreDecodeError};
 use crate::wire::Secret;
 
-pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let contents = read(bytes, password, Pkcs12ImportPolicy::Strict)?;
     if contents.keys.is_empty() && contents.certificates.is_empty() {
         // Java marks trusted certificates with an attribute. OpenSSL does not, so fall back to importing all of them.
@@ -15,11 +15,11 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, St
     Ok(contents)
 }
 
-fn read(bytes: &[u8], password: &Secret, policy: Pkcs12ImportPolicy) -> Result<StoreContents, StoreDecodeError> {
+fn read(bytes: &[u8], password: &Secret, policy: Pkcs12ImportPolicy) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let password = String::from_utf8_lossy(password);
     // A wrong password causes several different errors, so report all of them as a password error.
-    let store = KeyStore::from_pkcs12(bytes, &password, policy).map_err(|_| StoreDecodeError::Password)?;
-    let mut contents = StoreContents::default();
+    let store = KeyStore::from_pkcs12(bytes, &password, policy).map_err(|_| KeyStoreDecodeError::Password)?;
+    let mut contents = KeyStoreContents::default();
     for (_alias, entry) in store.entries() {
         match entry {
             KeyStoreEntry::PrivateKeyChain(chain) => {

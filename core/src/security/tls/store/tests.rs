@@ -22,7 +22,7 @@ fn certificate() -> CertificateDer<'static> {
 }
 
 /// Asserts that the store has exactly one key, with the expected certificate, and that their public keys match.
-fn assert_has_expected_key(contents: &StoreContents, file: &str) {
+fn assert_has_expected_key(contents: &KeyStoreContents, file: &str) {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let [(key, chain)] = &contents.keys[..] else { panic!("{file}: {contents:?}") };
     assert_eq!(chain[..], [certificate()], "{file}");
@@ -35,7 +35,7 @@ fn a_key_is_read_from_every_kind_of_store() {
         [("key.jks", KEY_JKS), ("key.p12", KEY_P12), ("openssl.p12", OPENSSL_P12), ("legacy.p12", LEGACY_P12)]
     {
         assert_has_expected_key(&parse(bytes, &"secret1".into()).unwrap(), file);
-        assert_eq!(parse(bytes, &"secret2".into()).unwrap_err(), StoreDecodeError::Password, "{file}");
+        assert_eq!(parse(bytes, &"secret2".into()).unwrap_err(), KeyStoreDecodeError::Password, "{file}");
     }
     for (file, key) in
         [("pkcs8.pem", PKCS8), ("sec1.pem", SEC1), ("locked.pem", ENCRYPTED), ("locked-3des.pem", ENCRYPTED_3DES)]
@@ -43,9 +43,9 @@ fn a_key_is_read_from_every_kind_of_store() {
         let store = CertificateStore::pem(format!("{key}\n{CERTIFICATE}")).password("secret1");
         assert_has_expected_key(&read(&store).unwrap(), file);
     }
-    assert_eq!(parse(ENCRYPTED_3DES.as_bytes(), &"secret2".into()).unwrap_err(), StoreDecodeError::Password);
+    assert_eq!(parse(ENCRYPTED_3DES.as_bytes(), &"secret2".into()).unwrap_err(), KeyStoreDecodeError::Password);
     let encrypted = format!("{ENCRYPTED}{CERTIFICATE}");
-    assert_eq!(parse(encrypted.as_bytes(), &"secret2".into()).unwrap_err(), StoreDecodeError::Password);
+    assert_eq!(parse(encrypted.as_bytes(), &"secret2".into()).unwrap_err(), KeyStoreDecodeError::Password);
     let no_password = parse(encrypted.as_bytes(), &Secret::default()).unwrap_err();
     assert!(no_password.to_string().contains("its key is encrypted"), "{no_password}");
 }

@@ -11,7 +11,7 @@ use hyper::StatusCode;
 
 use super::replica_query;
 use super::response::{HttpResponse, response};
-use crate::server::telemetry::metrics::{Histogram, Operation, ServerMetrics};
+use crate::server::telemetry::metrics::{Histogram, ServerMetrics, TrackedOperation};
 use crate::server::{ServerContext, ZabRole, monitor};
 use text::PrometheusEncoder;
 use window::QuantileWindow;
@@ -96,7 +96,7 @@ impl PrometheusExporter {
 /// Writes the counters and gauges by operation, namespace and learner.
 fn labelled_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
     let tracker = &context.metrics.activity;
-    let ops = || Operation::ALL.iter().copied().filter(|op| *op != Operation::WatchEvent);
+    let ops = || TrackedOperation::ALL.iter().copied().filter(|op| *op != TrackedOperation::WatchEvent);
     text.labelled(
         ("menagerie_requests_total", "counter", "op"),
         "Requests answered.",

@@ -82,14 +82,14 @@ impl RateLimitTable {
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionLimits {
+pub(crate) struct ConnectionRateLimits {
     generation: u64,
     schedules: Vec<Arc<RateSchedule>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionLimits {
+impl ConnectionRateLimits {
     /// Picks up any change of the limits. The caller must not hold the tree's lock.
     pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
         let mut state = table.state.load(Ordering::Relaxed);
@@ -143,7 +143,7 @@ impl ConnectionLimits {
     }
 }
 
-impl Drop for ConnectionLimits {
+impl Drop for ConnectionRateLimits {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -182,8 +182,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionLimits {
-        let mut limits = ConnectionLimits::default();
+    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimits {
+        let mut limits = ConnectionRateLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

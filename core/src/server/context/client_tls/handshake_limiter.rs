@@ -20,11 +20,11 @@ pub(super) struct TlsHandshakeLimiter {
     max_total: usize,
     all: Arc<Semaphore>,
     max_per_address: usize,
-    by_address: Mutex<BTreeMap<IpAddr, AddressLimits>>,
+    by_address: Mutex<BTreeMap<IpAddr, AddressHandshakePermits>>,
 }
 
 #[derive(Clone)]
-struct AddressLimits {
+struct AddressHandshakePermits {
     permits: Arc<Semaphore>,
     /// Held while a handshake waits for a global permit, so that addresses take these permits in rotation.
     global_waiter: Arc<tokio::sync::Mutex<()>>,
@@ -55,9 +55,11 @@ impl TlsHandshakeLimiter {
 
     /// Waits for a handshake permit. Cancel safe.
     pub(super) async fn acquire(&self, address: IpAddr) -> TlsHandshakePermit<'_> {
-        let new_limits =
-            || AddressLimits { permits: Arc::new(Semaphore::new(self.max_per_address)), global_waiter: Arc::default() };
-        let AddressLimits { permits: per_address, global_waiter } =
+        let new_limits = || AddressHandshakePermits {
+            permits: Arc::new(Semaphore::new(self.max_per_address)),
+            global_waiter: Arc::default(),
+        };
+        let AddressHandshakePermits { permits: per_address, global_waiter } =
             self.lock().entry(address).or_insert_with(new_limits).clone();
         // Create the guard before waiting, so that its `Drop` cleans up the address entry on cancellation too.
         let mut guard = TlsHandshakePermit { limiter: self, address, permits: None };
@@ -70,7 +72,7 @@ impl TlsHandshakeLimiter {
         guard
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, AddressLimits>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, AddressHandshakePermits>> {
         self.by_address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

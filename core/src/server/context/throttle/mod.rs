@@ -11,5 +11,5 @@ use crate::server::config::{SessionThrottleConfig, ThrottleConfig};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{MemoryBudget, MemoryReservation};
 pub(crate) use new_sessions::{ConnectKind, SessionThrottle};
-pub(crate) use read_gate::ReadGate;
+pub(crate) use read_gate::ExpensiveReadGate;
 pub(crate) use requests::{ThrottleDecision, WritePermit, WritePermitWaiter, WriteThrottle};

@@ -24,7 +24,7 @@ const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The server-wide gate for expensive reads.
 #[derive(Debug)]
-pub(crate) struct ReadGate {
+pub(crate) struct ExpensiveReadGate {
     /// One permit per unit of read cost.
     permits: Arc<Semaphore>,
     /// Held by the first large read until it has its permit.
@@ -33,9 +33,9 @@ pub(crate) struct ReadGate {
     waiting: AtomicUsize,
 }
 
-impl Default for ReadGate {
+impl Default for ExpensiveReadGate {
     fn default() -> Self {
-        ReadGate {
+        ExpensiveReadGate {
             permits: Arc::new(Semaphore::new(MAX_ADMITTED_COST)),
             first_large: Semaphore::new(1),
             unsent: MemoryBudget::new(MAX_UNSENT_BYTES),
@@ -53,7 +53,7 @@ impl Drop for WaitingRead<'_> {
     }
 }
 
-impl ReadGate {
+impl ExpensiveReadGate {
     /// Waits for the permit for a read of the estimated `cost`. Never returns `None`, because the gate is never closed.
     ///
     /// # Cancel safety
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn large_reads_run_alone_in_order_and_a_smaller_read_waits_for_only_one() {
-        let gate = ReadGate::default();
+        let gate = ExpensiveReadGate::default();
         let running = poll(pin!(gate.acquire(usize::MAX))).unwrap();
         let (mut second, mut third) = (pin!(gate.acquire(usize::MAX)), pin!(gate.acquire(usize::MAX)));
         let mut small = pin!(gate.acquire(LARGE_READ_COST));
@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn unsent_replies_delay_only_large_reads() {
-        let gate = ReadGate::default();
+        let gate = ExpensiveReadGate::default();
         let unsent = gate.reserve_unsent(MAX_UNSENT_BYTES + 1);
         assert!(!gate.is_blocked_by_unsent());
         let mut large = pin!(gate.acquire(LARGE_READ_COST + 1));

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::host::ConnectionContext;
 use super::{ClientConnection, LENGTH_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::server::context::actions::limits::{ConnectionLimits, RELOAD_INTERVAL_MS};
+use crate::server::context::actions::limits::{ConnectionRateLimits, RELOAD_INTERVAL_MS};
 use crate::server::context::actions::{self, ActionCaller, ActionError};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{ActionResponse, OperatorAction, xid};
@@ -25,7 +25,7 @@ const RECORD_OFFSET: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 /// The state of one connection's gate.
 #[derive(Debug, Default)]
 pub(super) struct RequestGate {
-    limits: ConnectionLimits,
+    limits: ConnectionRateLimits,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
     /// The monotonic time since which that request has been held back, in milliseconds.

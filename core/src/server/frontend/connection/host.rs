@@ -17,7 +17,7 @@ use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, WritePermit, WritePermitWaiter};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
-use crate::server::telemetry::metrics::{ActivityBatch, MetricsBatch, Operation, SampledClient, TrackedMessage};
+use crate::server::telemetry::metrics::{ActivityBatch, MetricsBatch, SampledClient, TrackedMessage, TrackedOperation};
 use crate::state::auth;
 use crate::state::tree::DataTree;
 use crate::wire::jute::BytesPacker;
@@ -142,7 +142,7 @@ impl ConnectionContext {
     }
 
     /// Tracks a request with the record `record` and its reply, or a watch event, of `bytes` bytes in total.
-    fn track(&mut self, op: Operation, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
+    fn track(&mut self, op: TrackedOperation, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
             let message = TrackedMessage { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
@@ -163,7 +163,7 @@ impl ConnectionContext {
         }
         let mut header = frame.get(ZXID_OFFSET..).unwrap_or_default();
         let (zxid, failed) = (Zxid(header.try_get_i64().unwrap_or(-1)), header.try_get_i32() != Ok(0));
-        let (op, body) = (request.op.map_or(Operation::Other, Operation::from), &request.tag.body);
+        let (op, body) = (request.op.map_or(TrackedOperation::Other, TrackedOperation::from), &request.tag.body);
         self.track(op, body, REQUEST_PREFIX_BYTES + body.len() + frame.len(), zxid, request.tag.received_ms);
         let mut stats = self.handle.stats();
         stats.sent += 1;
@@ -329,7 +329,7 @@ impl PipelineHost for ConnectionContext {
     }
 
     fn on_event(&mut self, frame: &[u8]) {
-        self.track(Operation::WatchEvent, frame, frame.len(), Zxid::ZERO, self.now_ms);
+        self.track(TrackedOperation::WatchEvent, frame, frame.len(), Zxid::ZERO, self.now_ms);
         self.count_packet();
     }
 

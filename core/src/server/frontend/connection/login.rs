@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::ClientConnection;
 use crate::security::kerberos::{AcceptStep, GssAcceptor};
-use crate::security::sasl::{DigestChallenge, DigestError, SaslService};
+use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslService};
 use crate::server::config::sasl::{self, SaslConfig};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::SaslToken;
@@ -31,7 +31,7 @@ pub(super) struct SaslLoginState {
 #[derive(Debug)]
 enum SaslStep {
     /// Waiting for the response to a DIGEST-MD5 challenge.
-    AwaitingDigest(DigestChallenge),
+    AwaitingDigest(DigestMd5Challenge),
     /// Waiting for the client's next Kerberos token.
     AwaitingKerberos(GssAcceptor),
     /// A Kerberos token is waiting for [`ClientConnection::verify_kerberos_token`].
@@ -133,7 +133,7 @@ impl ClientConnection {
     fn send_challenge(&mut self, xid: i32) {
         match sasl::nonce() {
             Ok(nonce) => {
-                let challenge = DigestChallenge::new(SaslService::Clients, nonce);
+                let challenge = DigestMd5Challenge::new(SaslService::Clients, nonce);
                 self.reply_with_token(xid, Some(challenge.token()));
                 self.set_sasl_step(SaslStep::AwaitingDigest(challenge));
             }
@@ -141,14 +141,14 @@ impl ClientConnection {
         }
     }
 
-    fn verify_digest(&mut self, xid: i32, challenge: DigestChallenge, response: &[u8]) {
+    fn verify_digest(&mut self, xid: i32, challenge: DigestMd5Challenge, response: &[u8]) {
         let Some(config) = &self.host.context.config.sasl else { return };
         match challenge.verify(response, &config.users) {
             Ok(verified) => self.complete_login(xid, &verified.user, Some(verified.token)),
             Err(error) => {
                 let name = match &error {
-                    DigestError::UnknownUser(user) | DigestError::WrongPassword(user) => user,
-                    DigestError::Malformed(_) => "",
+                    DigestMd5Error::UnknownUser(user) | DigestMd5Error::WrongPassword(user) => user,
+                    DigestMd5Error::Malformed(_) => "",
                 };
                 self.handle_bad_credentials(
                     xid,

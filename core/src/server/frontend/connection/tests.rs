@@ -57,7 +57,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::R
         new_sessions: SessionThrottle::new(throttle.new_sessions.clone()),
         read_only: Arc::default(),
         roles: tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 0 }).1,
-        actions: crate::server::context::actions::ActionState::default(),
+        actions: crate::server::context::actions::OperatorActionState::default(),
         trace_mask: AtomicI64::new(0),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),

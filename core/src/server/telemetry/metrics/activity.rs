@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::namespaces::NamespaceTable;
-use super::operation::{Operation, TrackedPath, TrafficClass};
+use super::operation::{TrackedOperation, TrackedPath, TrafficClass};
 use super::timeline::WriteTimeline;
 use super::values::AtomicCounter;
 use crate::inspect::activity::{ClientDetails, MemberReport};
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
-const OPERATIONS: usize = Operation::ALL.len();
+const OPERATIONS: usize = TrackedOperation::ALL.len();
 const CLASSES: usize = TrafficClass::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
@@ -74,7 +74,7 @@ pub(crate) struct SampleBuffer {
 #[derive(Debug)]
 pub(crate) struct MessageSample {
     pub(crate) client: SampledClient,
-    pub(crate) op: Operation,
+    pub(crate) op: TrackedOperation,
     pub(crate) path: Option<TrackedPath>,
     pub(crate) bytes: u64,
     /// The number of messages that the sample stands for.
@@ -137,13 +137,13 @@ impl ActivityTracker {
     }
 
     /// Returns the number of messages of `op`.
-    pub(crate) fn count(&self, op: Operation) -> u64 {
+    pub(crate) fn count(&self, op: TrackedOperation) -> u64 {
         self.counts[op as usize].get()
     }
 
     /// Returns the total latency of the requests of `op`, in milliseconds.
     #[cfg(feature = "admin")]
-    pub(crate) fn latency_ms(&self, op: Operation) -> u64 {
+    pub(crate) fn latency_ms(&self, op: TrackedOperation) -> u64 {
         self.latencies_ms[op as usize].get()
     }
 
@@ -243,7 +243,7 @@ impl ActivityTracker {
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TrackedMessage<'a> {
-    pub(crate) op: Operation,
+    pub(crate) op: TrackedOperation,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
     /// The size of the request and the reply, or of the event.
@@ -326,7 +326,7 @@ mod tests {
         SampledClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: Operation, bytes: usize, latency_ms: u64) -> TrackedMessage<'static> {
+    fn message(op: TrackedOperation, bytes: usize, latency_ms: u64) -> TrackedMessage<'static> {
         TrackedMessage { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
@@ -335,7 +335,7 @@ mod tests {
     }
 
     /// Returns the number of samples of `op`, and their total weight.
-    fn totals(samples: &SampleBuffer, op: Operation) -> (usize, u64) {
+    fn totals(samples: &SampleBuffer, op: TrackedOperation) -> (usize, u64) {
         let of_op = || samples.messages.iter().filter(|sample| sample.op == op);
         (of_op().count(), of_op().map(|sample| sample.weight).sum())
     }
@@ -345,23 +345,33 @@ mod tests {
         let (tracker, mut batch) = (ActivityTracker::new(true, 0), seeded());
         for max_samples in [4 * BURST_SAMPLES, 600, 600] {
             for read in 0..200_000 {
-                batch.record(&tracker, &message(Operation::GetData, 100, 0), client);
+                batch.record(&tracker, &message(TrackedOperation::GetData, 100, 0), client);
                 if read % 2_000 == 0 {
-                    batch.record(&tracker, &message(Operation::SetData, 100, 0), client);
-                    batch.record(&tracker, &message(Operation::GetChildren, 1 << 20, 0), client);
+                    batch.record(&tracker, &message(TrackedOperation::SetData, 100, 0), client);
+                    batch.record(&tracker, &message(TrackedOperation::GetChildren, 1 << 20, 0), client);
                 }
             }
             let samples = tracker.take_samples();
-            let (count, weight) = totals(&samples, Operation::GetData);
+            let (count, weight) = totals(&samples, TrackedOperation::GetData);
             assert!(count <= max_samples && weight.abs_diff(200_000) < 40_000, "{count} samples weigh {weight}");
-            assert_eq!([Operation::SetData, Operation::GetChildren].map(|op| totals(&samples, op)), [(100, 100); 2]);
+            assert_eq!(
+                [TrackedOperation::SetData, TrackedOperation::GetChildren].map(|op| totals(&samples, op)),
+                [(100, 100); 2]
+            );
         }
         batch.flush(&tracker);
-        assert_eq!((tracker.count(Operation::GetData), tracker.count(Operation::SetData)), (600_000, 300));
+        assert_eq!(
+            (tracker.count(TrackedOperation::GetData), tracker.count(TrackedOperation::SetData)),
+            (600_000, 300)
+        );
 
         tracker.take_samples();
-        (0..500).for_each(|_| batch.record(&tracker, &message(Operation::GetData, 100, 0), client));
-        assert_eq!(totals(&tracker.take_samples(), Operation::GetData), (500, 500), "exact again after a quiet second");
+        (0..500).for_each(|_| batch.record(&tracker, &message(TrackedOperation::GetData, 100, 0), client));
+        assert_eq!(
+            totals(&tracker.take_samples(), TrackedOperation::GetData),
+            (500, 500),
+            "exact again after a quiet second"
+        );
     }
 
     #[test]
@@ -369,24 +379,30 @@ mod tests {
         let tracker = ActivityTracker::new(true, 0);
         tracker.settings.shifts[TrafficClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
-            ActivityBatch::default().record(&tracker, &message(Operation::Exists, 10, 0), client);
+            ActivityBatch::default().record(&tracker, &message(TrackedOperation::Exists, 10, 0), client);
         }
         // The tolerance is more than eight standard deviations.
-        let (_, weight) = totals(&tracker.take_samples(), Operation::Exists);
+        let (_, weight) = totals(&tracker.take_samples(), TrackedOperation::Exists);
         assert!(weight.abs_diff(100_000) < 30_000, "{weight}");
     }
 
     #[test]
     fn all_slow_requests_are_counted_and_the_slowest_is_kept() {
         let (tracker, mut batch) = (ActivityTracker::new(true, 100), seeded());
-        for (op, latency_ms) in
-            [(Operation::Create, 99), (Operation::Delete, 300), (Operation::Create, 100), (Operation::Ping, 400)]
-        {
+        for (op, latency_ms) in [
+            (TrackedOperation::Create, 99),
+            (TrackedOperation::Delete, 300),
+            (TrackedOperation::Create, 100),
+            (TrackedOperation::Ping, 400),
+        ] {
             batch.record(&tracker, &message(op, 10, latency_ms), client);
         }
         batch.flush(&tracker);
         let slowest = || tracker.take_samples().slowest.map(|slow| (slow.request.op, slow.replied_ms));
-        assert_eq!((tracker.slow_requests.get(), slowest(), slowest()), (2, Some((Operation::Delete, 300)), None));
+        assert_eq!(
+            (tracker.slow_requests.get(), slowest(), slowest()),
+            (2, Some((TrackedOperation::Delete, 300)), None)
+        );
     }
 
     #[test]

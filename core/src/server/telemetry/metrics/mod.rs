@@ -18,7 +18,7 @@ pub(crate) use activity::{
 pub(crate) use batch::MetricsBatch;
 pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{Operation, TrackedPath, TrafficClass};
+pub(crate) use operation::{TrackedOperation, TrackedPath, TrafficClass};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{AtomicCounter, AtomicSummary, BusyTimer, Histogram, SummaryValues, nth_sample};

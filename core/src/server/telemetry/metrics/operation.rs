@@ -27,11 +27,11 @@ macro_rules! operations {
     ($($variant:ident = $name:expr, $class:expr, $path_offset:expr;)*) => {
         /// A group of opcodes that differ only in options or in the form of the reply, or a watch event.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum Operation { $($variant,)* }
+        pub(crate) enum TrackedOperation { $($variant,)* }
 
-        impl Operation {
+        impl TrackedOperation {
             /// All operations, in the order of their discriminants.
-            pub(crate) const ALL: &[Operation] = &[$(Operation::$variant,)*];
+            pub(crate) const ALL: &[TrackedOperation] = &[$(TrackedOperation::$variant,)*];
 
             pub(crate) fn name(self) -> &'static str {
                 [$($name,)*][self as usize]
@@ -78,41 +78,41 @@ operations! {
     WatchEvent = WATCH_EVENT_OP, Some(TrafficClass::Event), Some(EVENT_PATH_OFFSET);
 }
 
-impl From<OpCode> for Operation {
+impl From<OpCode> for TrackedOperation {
     fn from(op: OpCode) -> Self {
         match op {
-            OpCode::Exists => Operation::Exists,
-            OpCode::GetData => Operation::GetData,
+            OpCode::Exists => TrackedOperation::Exists,
+            OpCode::GetData => TrackedOperation::GetData,
             OpCode::GetChildren | OpCode::GetChildren2 | OpCode::FilteredList | OpCode::GetChildrenPage => {
-                Operation::GetChildren
+                TrackedOperation::GetChildren
             }
-            OpCode::GetAcl => Operation::GetAcl,
-            OpCode::GetAllChildrenNumber => Operation::GetAllChildrenNumber,
-            OpCode::GetEphemerals => Operation::GetEphemerals,
-            OpCode::MultiRead => Operation::MultiRead,
-            OpCode::AddWatch => Operation::AddWatch,
-            OpCode::RemoveWatches => Operation::RemoveWatches,
-            OpCode::SetWatches | OpCode::SetWatches2 => Operation::SetWatches,
-            OpCode::Sync => Operation::Sync,
+            OpCode::GetAcl => TrackedOperation::GetAcl,
+            OpCode::GetAllChildrenNumber => TrackedOperation::GetAllChildrenNumber,
+            OpCode::GetEphemerals => TrackedOperation::GetEphemerals,
+            OpCode::MultiRead => TrackedOperation::MultiRead,
+            OpCode::AddWatch => TrackedOperation::AddWatch,
+            OpCode::RemoveWatches => TrackedOperation::RemoveWatches,
+            OpCode::SetWatches | OpCode::SetWatches2 => TrackedOperation::SetWatches,
+            OpCode::Sync => TrackedOperation::Sync,
             OpCode::Create
             | OpCode::Create2
             | OpCode::CreateContainer
             | OpCode::CreateTtl
-            | OpCode::CreateIfNotExists => Operation::Create,
-            OpCode::Delete | OpCode::RemoveRecursive => Operation::Delete,
-            OpCode::SetData => Operation::SetData,
-            OpCode::SetAcl => Operation::SetAcl,
-            OpCode::Multi => Operation::Multi,
-            OpCode::Reconfig => Operation::Reconfig,
-            OpCode::CloseSession => Operation::CloseSession,
-            OpCode::Ping => Operation::Ping,
-            OpCode::MemberReport => Operation::MemberReport,
-            _ => Operation::Other,
+            | OpCode::CreateIfNotExists => TrackedOperation::Create,
+            OpCode::Delete | OpCode::RemoveRecursive => TrackedOperation::Delete,
+            OpCode::SetData => TrackedOperation::SetData,
+            OpCode::SetAcl => TrackedOperation::SetAcl,
+            OpCode::Multi => TrackedOperation::Multi,
+            OpCode::Reconfig => TrackedOperation::Reconfig,
+            OpCode::CloseSession => TrackedOperation::CloseSession,
+            OpCode::Ping => TrackedOperation::Ping,
+            OpCode::MemberReport => TrackedOperation::MemberReport,
+            _ => TrackedOperation::Other,
         }
     }
 }
 
-impl Operation {
+impl TrackedOperation {
     /// Returns the path in `record`, which is a request without its header, or a watch event frame.
     pub(super) fn path_in(self, record: &[u8]) -> Option<TrackedPath> {
         let (length, rest) = record.get(self.path_offset()?..)?.split_first_chunk::<4>()?;
@@ -171,11 +171,14 @@ mod tests {
 
     #[test]
     fn path_is_found_in_a_request_and_in_a_multi() {
-        let path = |op: Operation, record: &[u8]| op.path_in(record).map(|found| found.path);
+        let path = |op: TrackedOperation, record: &[u8]| op.path_in(record).map(|found| found.path);
         let read = PathRequest { path: "/a".into(), watch: false }.to_bytes();
         let multi = MultiRequest { ops: vec![MultiOp::Delete(PathVersionRequest { path: "/b".into(), version: -1 })] };
-        assert_eq!(path(Operation::GetData, &read), Some("/a".into()));
-        assert_eq!(path(Operation::Multi, &multi.to_bytes()), Some("/b".into()));
-        assert_eq!((path(Operation::GetData, &read[..5]), path(Operation::GetData, &[0xff; 5])), (None, None));
+        assert_eq!(path(TrackedOperation::GetData, &read), Some("/a".into()));
+        assert_eq!(path(TrackedOperation::Multi, &multi.to_bytes()), Some("/b".into()));
+        assert_eq!(
+            (path(TrackedOperation::GetData, &read[..5]), path(TrackedOperation::GetData, &[0xff; 5])),
+            (None, None)
+        );
     }
 }

@@ -9,7 +9,7 @@ use super::components::{decimal, number, size};
 use super::members::{self, MemberView};
 use super::sortable::{Column, SortableTable};
 use super::{findings, operator};
-use crate::inspect::activity::{HistoryPoint, MemberReport};
+use crate::inspect::activity::{LoadHistoryPoint, MemberReport};
 use crate::server::admin::console::context::ConsoleRequest;
 use chart::{Series, chart, swatch};
 
@@ -82,11 +82,11 @@ fn measure<'a>(
     Column::number(name, move |member: &&MemberView| member.report().and_then(value), format)
 }
 
-fn graph(members: &[MemberView], title: &str, unit: &str, value: fn(&HistoryPoint) -> f64) -> Markup {
+fn graph(members: &[MemberView], title: &str, unit: &str, value: fn(&LoadHistoryPoint) -> f64) -> Markup {
     let series = members.iter().filter_map(|member| {
         let report = member.report()?;
         // Ages are relative to the member's own clock, so clock differences do not shift the lines.
-        let age_s = |point: &HistoryPoint| report.time_ms.saturating_sub(point.time_ms).max(0) as f64 / 1000.0;
+        let age_s = |point: &LoadHistoryPoint| report.time_ms.saturating_sub(point.time_ms).max(0) as f64 / 1000.0;
         let points = report.history.iter().map(|point| (age_s(point), value(point))).collect();
         Some(Series { label: member.label(), position: member.position, points })
     });
