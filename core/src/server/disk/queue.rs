@@ -171,7 +171,7 @@ impl DiskQueue {
 }
 
 impl DiskTask {
-    pub(super) fn entry_count(&self) -> usize {
+    pub(crate) fn entry_count(&self) -> usize {
         match self {
             DiskTask::Append(batch) => batch.entries.len(),
             DiskTask::Operation { .. } | DiskTask::Checkpoint(_) => 0,

@@ -325,14 +325,14 @@ impl EventLoop {
 
     /// Returns the monotonic time in milliseconds until which to keep the held proposals, or `None` to release them.
     fn hold_until_ms(&mut self) -> Option<u64> {
-        let (new, held) = (std::mem::take(&mut self.new_proposals), self.held.count());
-        // Only proposals may wait. A role change, any other disk task and entries that were released early end a hold.
-        let are_only_held = matches!(&self.tasks[..], [DiskTask::Append(batch)] if batch.entries.len() == held);
-        let may_hold = are_only_held && self.is_leader();
-        let policy =
-            self.group_commit.as_mut().filter(|policy| if policy.is_delaying() { may_hold } else { new > 0 })?;
-        let held = held.max(new);
-        let counts = ProposalCounts { new, held, in_flight: self.replica.outstanding().saturating_sub(held) };
+        let new = std::mem::take(&mut self.new_proposals);
+        let held = self.tasks.iter().map(DiskTask::entry_count).sum();
+        let is_leader = self.is_leader();
+        let policy = self.group_commit.as_mut().filter(|_| is_leader && held > 0)?;
+        // Any other disk task ends a hold, and so does a packet that has followed the held proposals.
+        let must_release = self.tasks.len() > 1 || held != self.held.count();
+        let in_flight = self.replica.outstanding().saturating_sub(held);
+        let counts = ProposalCounts { new, held, in_flight, must_release };
         let now = Instant::now();
         let deadline = policy.hold_until(counts, self.disk.0.fsync_time.get(), now)?;
         Some(self.clock.monotonic_ms() + (deadline - now).as_micros().div_ceil(1_000) as u64)

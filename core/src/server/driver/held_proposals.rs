@@ -1,7 +1,7 @@
 //! The proposals that the leader delays for a group commit.
 //!
 //! A held proposal has reached neither the disk nor a follower, so it is not committed. Packets about earlier
-//! transactions may overtake it, as if it had been proposed later. Every other output of Zab must follow it.
+//! transactions may overtake it, as if it had been proposed later. Every other output for the peers must follow it.
 
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;

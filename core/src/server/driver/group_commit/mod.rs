@@ -4,8 +4,9 @@
 //! others are queued. Delaying a batch until every such writer has joined it saves fsyncs, packets and wake-ups on all
 //! members. Postgres' `commit_delay` is the same idea with a fixed delay.
 //!
-//! For other loads a delay only adds latency. So the leader first observes the load without delays, then tries them,
-//! and continues only while the writers arrive as predicted and the write rate is no lower. See the book's decision 0009.
+//! For other loads a delay only adds latency. So the leader first observes the load without delays, and then tries
+//! them. If the write rate rises, it continues for a limited time, while the writers arrive as predicted. The book's
+//! page "The path of a request" describes the behaviour.
 
 use std::time::{Duration, Instant};
 
@@ -23,14 +24,16 @@ const MIN_WINDOW_FSYNCS: u32 = 16;
 const DELAYING_WINDOWS: [u32; 2] = [32, 128];
 /// The number of windows without delays after consecutive failures.
 const BACKOFF_WINDOWS: [u32; 5] = [1, 4, 16, 64, 256];
-/// A trial succeeds if it reaches this share of the rate without delays. A tie counts, because it uses fewer fsyncs.
-const MIN_RATE_RATIO: f64 = 0.95;
+/// A trial succeeds if it reaches this multiple of the rate without delays.
+const MIN_SPEEDUP: f64 = 1.05;
+/// A delay saves a writer about one fsync. That is not worth a trial if it writes less than once in this many fsyncs.
+const MAX_WRITE_INTERVAL_FSYNCS: f64 = 10.0;
 
-/// A batch of the predicted size earns one credit, and a wait that times out costs this many. Unexpected writes cost in
-/// proportion to their share of the batch. Delays stop when the credit runs out.
-const TIMEOUT_COST: usize = 16;
-const INITIAL_CREDIT: usize = 3 * TIMEOUT_COST;
-const MAX_CREDIT: usize = 4 * TIMEOUT_COST;
+/// A batch of the predicted size earns one credit. A wait that times out costs more on a fast disk, up to this limit,
+/// and unexpected writes cost in proportion to their share of the batch. Delays stop when the credit runs out.
+const MAX_TIMEOUT_COST: usize = 16;
+const INITIAL_CREDIT: usize = 3 * MAX_TIMEOUT_COST;
+const MAX_CREDIT: usize = 4 * MAX_TIMEOUT_COST;
 /// The numbers of consecutive batches with too few or too many writers after which the predicted size changes. A late
 /// client shortens one batch, and an unexpected write overfills two.
 const MISSES_TO_SHRINK: usize = 2;
@@ -45,6 +48,8 @@ pub(super) struct ProposalCounts {
     pub(super) held: usize,
     /// Proposals that have been passed on.
     pub(super) in_flight: usize,
+    /// True if the held proposals cannot wait, because other output must follow them.
+    pub(super) must_release: bool,
 }
 
 /// The recent history of proposals, which decides whether to delay the next ones.
@@ -92,6 +97,14 @@ impl RateWindow {
     fn starting_at(start: Instant) -> Self {
         RateWindow { start, writes: 0, overlapping_writes: 0, peak_pending: 0 }
     }
+
+    /// Returns true if the writers often wait for each other's fsyncs. `rate` is in writes per second.
+    fn is_worth_a_trial(&self, rate: f64, fsync: Duration) -> bool {
+        let writers = self.peak_pending as f64;
+        4 * self.overlapping_writes >= self.writes
+            && writers <= fsync.div_duration_f64(CPU_TIME_PER_WRITE)
+            && writers / rate <= MAX_WRITE_INTERVAL_FSYNCS * fsync.as_secs_f64()
+    }
 }
 
 impl GroupCommit {
@@ -129,11 +142,11 @@ impl GroupCommit {
             let wait = fsync.clamp(MIN_WAIT, MAX_WAIT) + if counts.in_flight > 0 { fsync } else { Duration::ZERO };
             let previous = self.deadline.take().filter(|_| counts.held > counts.new);
             let deadline = previous.map_or(now + wait, |previous| previous.min(now + wait));
-            if counts.held < self.batch_size && now < deadline {
+            if counts.held < self.batch_size && now < deadline && !counts.must_release {
                 self.deadline = Some(deadline);
                 return self.deadline;
             }
-            self.check_prediction(counts.held, now);
+            self.check_prediction(counts.held, fsync, now);
         }
         if self.window.writes >= MIN_WINDOW_WRITES && now >= self.window.start + fsync * MIN_WINDOW_FSYNCS {
             self.end_window(fsync, now);
@@ -142,14 +155,17 @@ impl GroupCommit {
     }
 
     /// Compares a released batch of `size` proposals with the predicted size.
-    fn check_prediction(&mut self, size: usize, now: Instant) {
+    fn check_prediction(&mut self, size: usize, fsync: Duration, now: Instant) {
+        // A good batch is assumed to save a quarter of an fsync.
+        let wait_in_savings = 4.0 * fsync.clamp(MIN_WAIT, MAX_WAIT).div_duration_f64(fsync);
+        let timeout_cost = (wait_in_savings as usize).clamp(1, MAX_TIMEOUT_COST);
         let peak_pending = std::mem::take(&mut self.peak_pending);
         let cost = if size < self.batch_size {
             (self.short_batches, self.overfull_batches) = (self.short_batches + 1, 0);
-            TIMEOUT_COST
+            timeout_cost
         } else if peak_pending > self.batch_size {
             (self.short_batches, self.overfull_batches) = (0, self.overfull_batches + 1);
-            (2 * TIMEOUT_COST * (peak_pending - self.batch_size)).div_ceil(self.batch_size)
+            (2 * timeout_cost * (peak_pending - self.batch_size)).div_ceil(self.batch_size)
         } else {
             self.predict(size);
             self.credit = (self.credit + 1).min(MAX_CREDIT);
@@ -177,15 +193,13 @@ impl GroupCommit {
             return;
         }
         let rate = window.writes as f64 / (now - window.start).as_secs_f64();
-        let max_batch_size = fsync.div_duration_f64(CPU_TIME_PER_WRITE) as usize;
-        let is_contended = 4 * window.overlapping_writes >= window.writes;
         (self.phase, self.windows_left) = match self.phase {
-            DelayPhase::Observing if is_contended && window.peak_pending <= max_batch_size => {
+            DelayPhase::Observing if window.is_worth_a_trial(rate, fsync) => {
                 self.predict(window.peak_pending);
                 self.credit = INITIAL_CREDIT;
                 (DelayPhase::Trial { baseline_rate: rate }, 2)
             }
-            DelayPhase::Trial { baseline_rate } if rate < MIN_RATE_RATIO * baseline_rate => return self.back_off(now),
+            DelayPhase::Trial { baseline_rate } if rate < MIN_SPEEDUP * baseline_rate => return self.back_off(now),
             DelayPhase::Trial { .. } => {
                 let windows = DELAYING_WINDOWS[self.successes];
                 (self.successes, self.failures) = ((self.successes + 1).min(DELAYING_WINDOWS.len() - 1), 0);

@@ -17,6 +17,8 @@ struct Load {
     turnaround_us: Vec<u64>,
     /// The mean interval between writes that arrive independently of replies.
     open_loop_us: Option<u64>,
+    /// The time between two writes of a client that writes on a timer instead. `turnaround_us` is then its offset.
+    period_us: Option<u64>,
 }
 
 struct Measured {
@@ -42,7 +44,7 @@ impl Load {
     /// Eight writers whose requests arrive within about one fsync of each other.
     fn eight_writers(fsync_us: u64) -> Self {
         let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
-        Load { fsync_us, network_us: 0, turnaround_us, open_loop_us: None }
+        Load { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
     }
 
     fn run(&self, is_enabled: bool) -> Measured {
@@ -71,13 +73,14 @@ impl Load {
                 Event::Commit(count) => {
                     for (arrival, client) in in_flight.drain(..count) {
                         latencies.push(now - arrival);
-                        events.extend(client.map(|it| Reverse((now + self.turnaround_us[it], Event::Arrival(client)))));
+                        let next = |it| self.period_us.map_or(now + self.turnaround_us[it], |period| arrival + period);
+                        events.extend(client.map(|it| Reverse((next(it).max(now), Event::Arrival(client)))));
                     }
                 }
                 Event::Deadline => {}
             }
             let new = usize::from(matches!(event, Event::Arrival(_)));
-            let counts = ProposalCounts { new, held: held.len(), in_flight: in_flight.len() };
+            let counts = ProposalCounts { new, held: held.len(), in_flight: in_flight.len(), must_release: false };
             let asks = is_enabled && !held.is_empty();
             match asks.then(|| policy.hold_until(counts, fsync, start + Duration::from_micros(now))).flatten() {
                 Some(_) if event == Event::Deadline => {}
@@ -117,8 +120,31 @@ fn writers_that_wait_for_replies_share_one_fsync() {
 
 #[test]
 fn an_occasional_other_write_does_not_end_the_delays() {
-    let speedup = Load { open_loop_us: Some(200_000), ..Load::eight_writers(4_000) }.speedup();
-    assert!(speedup > 1.8, "{speedup}");
+    for (fsync_us, mean_us, min_speedup) in [(4_000, 200_000, 1.8), (4_000, 20_000, 1.6), (20_000, 100_000, 1.7)] {
+        let speedup = Load { open_loop_us: Some(mean_us), ..Load::eight_writers(fsync_us) }.speedup();
+        assert!(speedup > min_speedup, "{fsync_us} µs, every {mean_us} µs: {speedup}");
+    }
+}
+
+#[test]
+fn writers_on_a_timer_are_not_delayed() {
+    let turnaround_us = (0..8).map(|client| 100 * client).collect();
+    let load = Load { network_us: 500, turnaround_us, period_us: Some(10_000), ..Load::eight_writers(200) };
+    assert_eq!(load.run(true).max_delay_us, 0);
+}
+
+/// Each `sync` of a client ends a hold before its deadline. A writer that is left alone must not wait for those.
+#[test]
+fn forced_releases_of_incomplete_batches_end_the_delays() {
+    let (now, fsync) = (Instant::now(), Duration::from_micros(200));
+    let delaying = GroupCommit { phase: DelayPhase::Delaying, batch_size: 8, ..GroupCommit::new(now) };
+    let mut policy = GroupCommit { credit: MAX_CREDIT, ..delaying };
+    let lone = ProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
+    for _ in 0..MISSES_TO_SHRINK {
+        assert!(policy.hold_until(lone, fsync, now).is_some());
+        assert_eq!(policy.hold_until(ProposalCounts { new: 0, must_release: true, ..lone }, fsync, now), None);
+    }
+    assert!(!policy.is_delaying());
 }
 
 #[test]
@@ -137,7 +163,8 @@ fn nothing_is_delayed_if_fsyncs_are_cheap_compared_to_the_writes() {
 #[test]
 fn independent_writes_are_rarely_delayed() {
     for (fsync_us, mean_us) in [(200, 20), (200, 100), (200, 200), (200, 500), (200, 5_000), (4_000, 1_000)] {
-        let load = Load { fsync_us, network_us: 100, turnaround_us: Vec::new(), open_loop_us: Some(mean_us) };
+        let load = Load { network_us: 100, turnaround_us: Vec::new(), ..Load::eight_writers(fsync_us) };
+        let load = Load { open_loop_us: Some(mean_us), ..load };
         let (with, without) = (load.run(true), load.run(false));
         assert!(with.delayed_share < 0.01, "every {mean_us} µs: {}", with.delayed_share);
         assert!(with.mean_latency_us < 1.02 * without.mean_latency_us, "every {mean_us} µs");
@@ -153,14 +180,13 @@ fn a_fast_writer_does_not_keep_waiting_for_a_slow_one() {
 #[test]
 fn proposals_stay_pipelined_over_a_long_link() {
     let turnaround_us = (0..8).map(|client| 7_000 * client).collect();
-    let speedup = Load { network_us: 50_000, turnaround_us, ..Load::eight_writers(200) }.speedup();
-    assert!(speedup > 0.99, "{speedup}");
+    assert_eq!(Load { network_us: 50_000, turnaround_us, ..Load::eight_writers(200) }.run(true).max_delay_us, 0);
 }
 
 #[test]
 fn no_write_is_delayed_longer_than_one_fsync_and_the_maximum_wait() {
     for fsync_us in [200, 4_000] {
-        let load = Load { network_us: 3_000, open_loop_us: Some(5_000), ..Load::eight_writers(fsync_us) };
+        let load = Load { network_us: 300, open_loop_us: Some(5_000), ..Load::eight_writers(fsync_us) };
         let max_delay_us = load.run(true).max_delay_us;
         assert!((1..=fsync_us + MAX_WAIT.as_micros() as u64).contains(&max_delay_us), "{max_delay_us}");
     }
