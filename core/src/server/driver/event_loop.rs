@@ -335,6 +335,7 @@ impl EventLoop {
         let counts = ProposalCounts { new, held, in_flight, must_release };
         let now = Instant::now();
         let deadline = policy.hold_until(counts, self.disk.0.fsync_time.get(), now)?;
+        self.metrics.held_proposals.add(new as u64);
         Some(self.clock.monotonic_ms() + (deadline - now).as_micros().div_ceil(1_000) as u64)
     }
 

@@ -278,13 +278,14 @@ pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'sta
 }
 
 /// Returns the counters that ZooKeeper does not have.
-pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 9] {
+pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 10] {
     let scrub = &context.metrics.scrub;
     [
         ("data_size_limit_refusals", context.shared.counters().data_limit_refusals()),
         ("low_space_purges", context.metrics.low_space_purges.get()),
         ("slow_requests", context.metrics.activity.slow_requests.get()),
         ("watch_events", context.metrics.activity.count(TrackedOperation::WatchEvent)),
+        ("held_proposals", context.metrics.held_proposals.get()),
         ("tree_outvoted", context.shared.counters().outvoted()),
         ("scrub_passes", scrub.passes.get()),
         ("scrub_bytes", scrub.bytes.get()),

@@ -54,6 +54,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) large_requests_rejected: AtomicCounter,
     pub(crate) replica_requests: AtomicCounter,
     pub(crate) disk_entries: AtomicCounter,
+    /// Proposals that this member, as leader, held for a group commit past the end of their event-loop iteration.
+    pub(crate) held_proposals: AtomicCounter,
     /// Learner syncs by DIFF or TRUNC, and by SNAP.
     pub(crate) diffs_sent: AtomicCounter,
     pub(crate) snapshots_sent: AtomicCounter,
@@ -155,7 +157,7 @@ impl ServerMetrics {
         self.proposal_sizes.reset();
     }
 
-    fn counters(&self) -> [&AtomicCounter; 32] {
+    fn counters(&self) -> [&AtomicCounter; 33] {
         [
             &self.packets_received,
             &self.packets_sent,
@@ -178,6 +180,7 @@ impl ServerMetrics {
             &self.large_requests_rejected,
             &self.replica_requests,
             &self.disk_entries,
+            &self.held_proposals,
             &self.diffs_sent,
             &self.snapshots_sent,
             &self.slow_readers_closed,
