@@ -7,6 +7,7 @@ mod disk_space;
 mod diverged_members;
 mod failover;
 mod fairness;
+mod group_commit;
 mod hostile_frames;
 mod kill9;
 mod liveness;
