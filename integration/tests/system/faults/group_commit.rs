@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 const VOTERS: [i64; 3] = [1, 2, 3];
 const OBSERVER: i64 = 4;
 const WRITERS: usize = 8;
-const FSYNC_DELAY: Duration = Duration::from_millis(5);
+/// Long enough that fsyncs dominate the time of a write even on a busy machine, which the leader requires for a trial.
+const FSYNC_DELAY: Duration = Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> TestResult {
@@ -50,7 +51,7 @@ async fn no_proposal_is_held_when_group_commit_delay_is_off() -> TestResult {
     let mut ensemble = builder()?.set("groupCommitDelay", "false").start()?;
     let Some(_straces) = delay_voter_fsyncs(&ensemble)? else { return Ok(()) };
     let load = SerialWriters::start(&ensemble).await?;
-    load.wait_for_more_writes(&mut ensemble, 400)?;
+    load.wait_for_more_writes(&mut ensemble, 600)?;
     load.stop().await?;
     for id in VOTERS {
         let held = ensemble.wait("mntr lacks the counter", |ensemble| held_proposals(ensemble.member(id)))?;
