@@ -31,9 +31,7 @@ const TEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Returns a loopback prefix `127.a.b` for one test, derived from the process id and a counter.
 fn network() -> String {
     static TESTS: AtomicU8 = AtomicU8::new(1);
-    let process = std::process::id();
-    let count = u32::from(TESTS.fetch_add(1, Ordering::Relaxed));
-    format!("127.{}.{}", 1 + process / 15 % 250, process % 15 * 16 + count)
+    format!("127.{}.{}", 1 + std::process::id() % 250, TESTS.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Returns an ensemble of members 1 to `count` in `network`.
@@ -49,7 +47,8 @@ fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> TransportSettings
         ensemble: ensemble.clone(),
         listen_on_all: false,
         multi_address: false,
-        bind_attempts: 0,
+        // Not unlimited, so that an unusable address fails the test instead of blocking it forever.
+        bind_attempts: 60,
         connect_timeout: Duration::from_secs(5),
         greeting_timeout: TEST_TIMEOUT,
         init_timeout: TEST_TIMEOUT,
