@@ -212,7 +212,7 @@ fn assemble(
         meter: EnsembleMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
-        group_commit: config.group_commit_delay.then(|| GroupCommit::new(Instant::now())),
+        group_commit: config.adaptive_commit_delay.then(|| GroupCommit::new(Instant::now())),
         held: HeldProposals::default(),
         new_proposals: 0,
         release_ms: u64::MAX,

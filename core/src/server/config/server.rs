@@ -70,9 +70,9 @@ pub struct ServerConfig {
     /// `forceSync`: call `fdatasync` before acknowledging a write. If off, a power failure can lose acknowledged
     /// writes.
     pub force_sync: bool,
-    /// `groupCommitDelay`: let the leader delay writes briefly so that they share an fsync, while that is measured to
+    /// `adaptiveCommitDelay`: let the leader delay writes briefly so that they share an fsync, while that is measured to
     /// help.
-    pub group_commit_delay: bool,
+    pub adaptive_commit_delay: bool,
     /// `fsync.warningthresholdms`, in milliseconds: a slower fsync logs a warning.
     pub fsync_warning_threshold_ms: u32,
     /// `snapshot.trust.empty`: allow recovery from transaction logs without a snapshot.
@@ -195,7 +195,7 @@ impl Default for ServerConfig {
             snap_size_limit_kb: Some(4_194_304),
             txn_log_size_limit_kb: None,
             force_sync: true,
-            group_commit_delay: true,
+            adaptive_commit_delay: true,
             fsync_warning_threshold_ms: 1000,
             snapshot_trust_empty: false,
             snapshot_compression: None,

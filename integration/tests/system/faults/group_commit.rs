@@ -47,8 +47,8 @@ async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_proposal_is_held_when_group_commit_delay_is_off() -> TestResult {
-    let mut ensemble = builder()?.set("groupCommitDelay", "false").start()?;
+async fn no_proposal_is_held_when_adaptive_commit_delay_is_off() -> TestResult {
+    let mut ensemble = builder()?.set("adaptiveCommitDelay", "false").start()?;
     let Some(_straces) = delay_voter_fsyncs(&ensemble)? else { return Ok(()) };
     let load = SerialWriters::start(&ensemble).await?;
     load.wait_for_more_writes(&mut ensemble, 600)?;

@@ -103,7 +103,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int_raised_to(0))),
     ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int_raised_to(0))),
     ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no(true))),
-    ("groupCommitDelay", |d, v| put(&mut d.config.group_commit_delay, v.boolean())),
+    ("adaptiveCommitDelay", |d, v| put(&mut d.config.adaptive_commit_delay, v.boolean())),
     ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWhitelist::parse(v.0)))),
     ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no(false))),
     ("keeperFeatureFlags", |d, v| put(&mut d.config.keeper_feature_flags, v.boolean())),
@@ -193,7 +193,7 @@ const NO_HTTP_IP_LOGIN: &str = "accepted, but has no effect: the HTTP port grant
 const NOT_A_ZOOKEEPER_KEY: &str = "no version of Apache ZooKeeper reads it, so all clients are served; set \
     sessionRequireClientSASLAuth=true to require authentication";
 const GROUP_COMMIT: &str = "accepted, but has no effect: pending writes always share an fsync, and any delay adapts to the load; see \
-    groupCommitDelay";
+    adaptiveCommitDelay";
 
 /// Keys that are accepted but ignored, with their warning. A trailing `*` matches any suffix.
 #[rustfmt::skip]

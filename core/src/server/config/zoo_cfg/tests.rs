@@ -120,7 +120,7 @@ fn every_key_sets_its_own_field() {
         ("snapSizeLimitInKb=12", |c| c.snap_size_limit_kb = Some(12)),
         ("fsync.warningthresholdms=20", |c| c.fsync_warning_threshold_ms = 20),
         ("forceSync=no", |c| c.force_sync = false),
-        ("groupCommitDelay=false", |c| c.group_commit_delay = false),
+        ("adaptiveCommitDelay=false", |c| c.adaptive_commit_delay = false),
         ("4lw.commands.whitelist=stat, ruok", |c| c.four_letter_words = FourLetterWhitelist::parse("stat,ruok")),
         ("skipACL=yes", |c| c.auth.skip_acl = true),
         ("extendedTypesEnabled=true", |c| c.extended_types_enabled = true),
