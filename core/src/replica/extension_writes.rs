@@ -1,7 +1,8 @@
 //! The writes that ZooKeeper does not have: `createIfNotExists`, `checkNotExists` and `removeRecursive`.
 //!
 //! A request with one of them is logged as an ordinary multi of creates, deletes and checks, which ZooKeeper can read.
-//! The member that received the request keeps a [`OpResultMapping`] per operation, to build the reply from that transaction.
+//! The member that received the request keeps an [`OpResultMapping`] per operation, to build the reply from that
+//! transaction.
 
 use bytes::BytesMut;
 

@@ -39,7 +39,8 @@ pub(super) struct DiscardDirectory<'a> {
 }
 
 impl<'a> DiscardDirectory<'a> {
-    /// Chooses a name that is unused in all of `dirs`. For [`DiscardRetention::Latest`], deletes the earlier contents instead.
+    /// Chooses a name that is unused in all of `dirs`. For [`DiscardRetention::Latest`], deletes the earlier contents
+    /// instead.
     pub(super) fn new(
         disk: &'a dyn Disk,
         dirs: [&Path; 2],

@@ -190,7 +190,8 @@ impl WaitQueueEntry {
         self.wait_turn_with_progress(|_| {}).await
     }
 
-    /// Like [`WaitQueueEntry::wait_turn`], but calls `on_position` with the current position after each read of the queue.
+    /// Like [`WaitQueueEntry::wait_turn`], but calls `on_position` with the current position after each read of the
+    /// queue.
     pub(crate) async fn wait_turn_with_progress(&mut self, on_position: impl Fn(usize)) -> Result<(), Error> {
         let mut must_wait = false;
         loop {

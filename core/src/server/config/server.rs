@@ -70,8 +70,8 @@ pub struct ServerConfig {
     /// `forceSync`: call `fdatasync` before acknowledging a write. If off, a power failure can lose acknowledged
     /// writes.
     pub force_sync: bool,
-    /// `adaptiveCommitDelay`: let the leader delay writes briefly so that they share an fsync, while that is measured to
-    /// help.
+    /// `adaptiveCommitDelay`: let the leader delay writes briefly so that they share an fsync, while that is measured
+    /// to help.
     pub adaptive_commit_delay: bool,
     /// `fsync.warningthresholdms`, in milliseconds: a slower fsync logs a warning.
     pub fsync_warning_threshold_ms: u32,
