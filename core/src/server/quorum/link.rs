@@ -239,21 +239,10 @@ impl LinkReader<'_> {
             if !self.input.is_empty() {
                 self.report_liveness().await;
             }
-            self.reserve_buffer();
+            reserve_for_read(&mut self.input, self.shared.settings.max_packet_bytes);
             if self.read.read_buf(&mut self.input).await? == 0 {
                 return if self.input.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
             }
-        }
-    }
-
-    /// Reserves space for the next read.
-    ///
-    /// A packet keeps its whole buffer alive, so a new buffer is allocated only when the current one is nearly full. A
-    /// large packet gets a buffer of exactly its size.
-    fn reserve_buffer(&mut self) {
-        let missing = missing_packet_bytes(&self.input, self.shared.settings.max_packet_bytes);
-        if self.input.capacity() - self.input.len() < missing.max(MIN_READ_SPACE) {
-            self.input.reserve(missing.max(READ_CHUNK_BYTES));
         }
     }
 
@@ -314,7 +303,7 @@ impl LinkReader<'_> {
             let read = async {
                 match chunks.reserve().await {
                     Ok(permit) => {
-                        self.reserve_buffer();
+                        reserve_for_read(&mut self.input, self.shared.settings.max_packet_bytes);
                         self.read.read_buf(&mut self.input).await.map(|read| (read, permit))
                     }
                     // The store has failed; the other `select!` branch returns its error.
@@ -335,6 +324,18 @@ impl LinkReader<'_> {
             permit.send(self.input.split().freeze());
             self.report_liveness().await;
         }
+    }
+}
+
+/// Reserves space for the next read.
+///
+/// A packet keeps its whole buffer alive, so a new buffer is allocated only when the current one is nearly full. A
+/// large packet gets a buffer of its own. That includes room for the fields after the payload, because growing a buffer
+/// doubles its size.
+pub(super) fn reserve_for_read(input: &mut BytesMut, max_packet_bytes: usize) {
+    let missing = missing_packet_bytes(input, max_packet_bytes);
+    if input.capacity() - input.len() < missing.max(MIN_READ_SPACE) {
+        input.reserve((missing + MIN_READ_SPACE).max(READ_CHUNK_BYTES));
     }
 }
 

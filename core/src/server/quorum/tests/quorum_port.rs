@@ -24,6 +24,22 @@ async fn linked(network: &str) -> (TestTransport, LinkId, TestTransport, LinkId)
     (learner, learner_link, leader, leader_link)
 }
 
+/// Regression test: the buffer had no room for the four bytes after the payload, so it doubled just before the end.
+#[test]
+fn a_large_proposal_keeps_a_buffer_of_about_its_own_size() {
+    const LIMIT: usize = 1 << 20;
+    let packet = ZabPacket::Proposal { zxid: Zxid::new(1, 1), payload: vec![7; 500_000].into() }.to_bytes();
+    for bytes_per_read in [1_000, 65_536, usize::MAX] {
+        let mut input = bytes::BytesMut::new();
+        while input.len() < packet.len() {
+            link::reserve_for_read(&mut input, LIMIT);
+            let end = input.len().saturating_add(bytes_per_read).min(input.capacity()).min(packet.len());
+            input.extend_from_slice(&packet[input.len()..end]);
+        }
+        assert!(input.capacity() < 510_000, "{bytes_per_read} bytes per read: {}", input.capacity());
+    }
+}
+
 #[tokio::test]
 async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     let network = network();
