@@ -28,7 +28,7 @@ enum NetChannel {
 
 /// An event queued on a channel.
 #[derive(Debug)]
-enum NetEvent {
+enum ChannelEvent {
     Input(ZabInput),
     Dialled,
 }
@@ -42,7 +42,7 @@ pub(crate) struct TestMember {
 pub(crate) struct TestNetwork {
     pub(crate) now_ms: u64,
     pub(crate) members: BTreeMap<ServerId, TestMember>,
-    channels: BTreeMap<NetChannel, VecDeque<NetEvent>>,
+    channels: BTreeMap<NetChannel, VecDeque<ChannelEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<LinkId, [ServerId; 2]>,
     /// Whether empty votes are delivered to LOOKING members. ZooKeeper members ignore them.
@@ -138,8 +138,8 @@ impl TestNetwork {
         };
         match (channel, event) {
             (NetChannel::Dial(from, to), _) => self.connect(from, to),
-            (NetChannel::Disk(to) | NetChannel::Votes(_, to), NetEvent::Input(input)) => self.deliver(to, input),
-            (NetChannel::Link(link, from), NetEvent::Input(input)) => {
+            (NetChannel::Disk(to) | NetChannel::Votes(_, to), ChannelEvent::Input(input)) => self.deliver(to, input),
+            (NetChannel::Link(link, from), ChannelEvent::Input(input)) => {
                 let to = self.links.get(&link).and_then(|ends| ends.iter().find(|end| **end != from));
                 if let Some(to) = to.copied() {
                     self.deliver(to, input);
@@ -154,13 +154,13 @@ impl TestNetwork {
     pub(crate) fn kill(&mut self, id: ServerId) {
         self.members.remove(&id);
         for peer in self.ids() {
-            self.enqueue(NetChannel::Votes(id, peer), NetEvent::Input(ZabInput::ElectionLinkDown { peer: id }));
+            self.enqueue(NetChannel::Votes(id, peer), ChannelEvent::Input(ZabInput::ElectionLinkDown { peer: id }));
         }
         let involves_member = |ends: &[ServerId; 2]| ends.contains(&id);
         let links: Vec<LinkId> =
             self.links.iter().filter(|(_, ends)| involves_member(ends)).map(|(link, _)| *link).collect();
         for link in links {
-            self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::LinkClosed { link }));
+            self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::LinkClosed { link }));
         }
     }
 
@@ -171,7 +171,7 @@ impl TestNetwork {
         (self.rng % below as u64) as usize
     }
 
-    fn enqueue(&mut self, channel: NetChannel, event: NetEvent) {
+    fn enqueue(&mut self, channel: NetChannel, event: ChannelEvent) {
         self.channels.entry(channel).or_default().push_back(event);
     }
 
@@ -195,26 +195,26 @@ impl TestNetwork {
         let member = self.members.get_mut(&id).unwrap();
         match output {
             ZabOutput::Persist { seq, .. } => {
-                self.enqueue(NetChannel::Disk(id), NetEvent::Input(ZabInput::Persisted { through: seq }));
+                self.enqueue(NetChannel::Disk(id), ChannelEvent::Input(ZabInput::Persisted { through: seq }));
             }
             ZabOutput::Notify { to, notification } => {
                 let is_looking = self.members.get(&to).is_some_and(|member| member.role == ZabRole::Looking);
                 if self.delivers_empty_votes || !is_looking || notification.leader != i64::MIN {
                     self.enqueue(
                         NetChannel::Votes(id, to),
-                        NetEvent::Input(ZabInput::Notification { from: id, notification }),
+                        ChannelEvent::Input(ZabInput::Notification { from: id, notification }),
                     );
                 }
             }
-            ZabOutput::Connect { leader } => self.enqueue(NetChannel::Dial(id, leader), NetEvent::Dialled),
+            ZabOutput::Connect { leader } => self.enqueue(NetChannel::Dial(id, leader), ChannelEvent::Dialled),
             ZabOutput::Send { link, packet } => {
-                self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::Packet { link, packet }));
+                self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::Packet { link, packet }));
             }
             ZabOutput::Flush { link } => {
-                self.enqueue(NetChannel::Disk(id), NetEvent::Input(ZabInput::Flushed { link }));
+                self.enqueue(NetChannel::Disk(id), ChannelEvent::Input(ZabInput::Flushed { link }));
             }
             ZabOutput::Disconnect { link } => {
-                self.enqueue(NetChannel::Link(link, id), NetEvent::Input(ZabInput::LinkClosed { link }));
+                self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::LinkClosed { link }));
             }
             ZabOutput::Committed { zxid, .. } => member.committed.push(zxid),
             ZabOutput::RoleChanged(role) => member.role = role,

@@ -15,7 +15,7 @@ use menagerie_integration::scenarios::recipes;
 
 /// Runs all recipes under random cancellations, kills and pauses, and checks for invariant violations and leaks.
 #[derive(Debug, Parser)]
-struct StormArgs {
+struct RecipeStormArgs {
     /// Duration of the run, in minutes.
     #[arg(long, default_value_t = 2.0)]
     minutes: f64,
@@ -54,7 +54,7 @@ struct ClientProcessArgs {
 }
 
 fn main() -> TestResult<ExitCode> {
-    let arguments = StormArgs::parse();
+    let arguments = RecipeStormArgs::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
     if let ClientProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
         let config = ClientProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };

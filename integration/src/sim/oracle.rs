@@ -8,14 +8,14 @@ use menagerie_core::zab::QuorumVerifier;
 use super::disk::EncodedTxn;
 use super::network::MemberIndex;
 use super::reconfig;
-use super::violation::{CommitHistory, SimViolation, violated};
+use super::violation::{CommitChecker, SimViolation, violated};
 use super::world::{SimMember, SimModel};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
 pub struct ConsensusOracle {
     /// The committed transactions and the leader of each epoch.
-    pub commits: CommitHistory,
+    pub commits: CommitChecker,
     proposed: BTreeMap<Zxid, bytes::Bytes>,
     /// The epochs that each member has acknowledged.
     epoch_acks: BTreeSet<(MemberIndex, u32)>,
@@ -26,7 +26,7 @@ impl ConsensusOracle {
     /// Creates an oracle for an ensemble with the initial `quorum`.
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (proposed, epoch_acks) = Default::default();
-        ConsensusOracle { commits: CommitHistory::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
+        ConsensusOracle { commits: CommitChecker::new(quorum), proposed, epoch_acks, ignored_configs: 0 }
     }
 
     /// Returns the number of epochs that began without a quorum of the configuration proposed in the leader's log.

@@ -11,7 +11,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunError, exit_code};
-use crate::job::{CommandLine, Job, PATH_VARIABLE, STOP_TIMEOUT, TOKEN_VARIABLE};
+use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
@@ -119,7 +119,7 @@ async fn run_tick(
     let mut command = options.command.build();
     command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_TICK", tick.scheduled().to_string());
     command.env(TOKEN_VARIABLE, tick.token().number().to_string());
-    let mut job = Job::start(command).await?;
+    let mut job = RunningCommand::start(command).await?;
     let doubt = tokio::select! {
         biased;
         doubt = session.doubt_or(tick.lost()) => doubt,
@@ -131,7 +131,7 @@ async fn run_tick(
 
 /// Forwards signals until the command exits. Stops the command if the next tick replaces it, or after `limit`.
 async fn wait_or_stop(
-    job: &mut Job,
+    job: &mut RunningCommand,
     tick: &Tick,
     limit: Option<Duration>,
     mut signals: broadcast::Receiver<Signal>,

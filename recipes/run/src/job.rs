@@ -74,7 +74,7 @@ impl CommandLine {
 }
 
 /// A running command. Dropping it kills the command and its process group.
-pub(crate) struct Job {
+pub(crate) struct RunningCommand {
     child: Child,
     pid: Pid,
     watchdog: Watchdog,
@@ -87,7 +87,7 @@ pub(crate) struct Job {
     is_killed: bool,
 }
 
-impl Job {
+impl RunningCommand {
     pub(crate) async fn start(mut command: Command) -> Result<Self, RunError> {
         let started = Instant::now();
         let watchdog = Watchdog::start().await.map_err(RunError::io("start the watchdog process"))?;
@@ -95,7 +95,7 @@ impl Job {
         let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
         let child = spawned.map_err(|source| RunError::Spawn { program, source })?;
         let pid = pid_of(&child).map_err(RunError::io("find the command's process"))?;
-        let mut job = Job {
+        let mut job = RunningCommand {
             child,
             pid,
             watchdog,
@@ -214,7 +214,7 @@ impl Job {
     }
 }
 
-impl Drop for Job {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }

@@ -8,7 +8,7 @@ use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
 use crate::error::{EXIT_NOT_ACQUIRED, Outcome, RunError, exit_code};
-use crate::job::{CommandLine, Job, JobEnd, PATH_VARIABLE, TOKEN_VARIABLE};
+use crate::job::{CommandLine, JobEnd, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::values;
@@ -152,7 +152,7 @@ async fn run_holding(
     }
     let mut command = command.build();
     command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
-    let mut job = Job::start(command).await?;
+    let mut job = RunningCommand::start(command).await?;
     Ok(match job.supervise(signals, session.doubt_or(held.lost())).await? {
         // After a pause of this process, the command's exit can be noticed before the loss.
         JobEnd::Exited(_) if !held.is_valid() => {

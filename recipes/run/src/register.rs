@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{Outcome, exit_code};
-use crate::job::{CommandLine, Job};
+use crate::job::{CommandLine, RunningCommand};
 use crate::session::Session;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
@@ -80,7 +80,7 @@ async fn wait_for_port(address: &str, port: u16) {
 }
 
 pub(crate) async fn register(options: &RegisterOptions, session: &Session, signals: &mut Signals) -> Outcome {
-    let mut job = Job::start(options.command.build()).await?;
+    let mut job = RunningCommand::start(options.command.build()).await?;
     let (mut registering, mut registration) = (Box::pin(options.register(session)), None);
     let shutdown = loop {
         tokio::select! {

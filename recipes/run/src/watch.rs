@@ -8,7 +8,7 @@ use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{Outcome, RunError, exit_code};
-use crate::job::{CommandLine, Job, PATH_VARIABLE};
+use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::values;
@@ -65,7 +65,7 @@ async fn run_once(
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
     let mut command = options.command.build();
     command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
-    let mut job = Job::start(command).await?;
+    let mut job = RunningCommand::start(command).await?;
     let input = job.feed(node.map(|node| node.value.clone()).unwrap_or_default());
     let ((), status) = tokio::join!(input, job.forward_signals(signals));
     let code = exit_code(status?);

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunError, exit_code};
-use crate::job::{CommandLine, Job, STOP_TIMEOUT, TOKEN_VARIABLE};
+use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::tasks::ClusterOptions;
@@ -127,7 +127,7 @@ impl TaskCommandRunner {
         let mut command = self.command.build();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
-        let job = match Job::start(command).await {
+        let job = match RunningCommand::start(command).await {
             Err(error @ RunError::Spawn { .. }) => {
                 // The task is not at fault. The shutdown hands it back, which uses no attempt.
                 let _ = self.failures.try_send(error);
@@ -143,7 +143,7 @@ impl TaskCommandRunner {
 
     async fn supervise(
         self,
-        job: Job,
+        job: RunningCommand,
         input: Bytes,
         mut cancelled: watch::Receiver<()>,
     ) -> Result<Bytes, HandlerError> {
@@ -161,7 +161,7 @@ impl TaskCommandRunner {
 }
 
 /// Waits for the command to exit. Stops it once the sender of `cancelled` is dropped.
-async fn wait_or_stop(job: &mut Job, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunError> {
+async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunError> {
     tokio::select! {
         biased;
         _ = cancelled.changed() => {}
@@ -173,7 +173,7 @@ async fn wait_or_stop(job: &mut Job, mut cancelled: watch::Receiver<()>) -> Resu
 
 /// Passes `input` to the command, and returns its output.
 async fn run_job(
-    mut job: Job,
+    mut job: RunningCommand,
     input: Bytes,
     session: &Session,
     cancelled: watch::Receiver<()>,

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::bench_root::BenchRoot;
 use super::interrupt::InterruptCounter;
 use super::options::{BenchOptions, BenchWorkload};
-use super::pace::{RequestPacing, RequestScheduler};
+use super::pace::{RequestPacer, RequestPacing};
 use super::process::MonitoredProcesses;
 use super::raw::RawSession;
 use super::report::{BenchReport, OpenLoopStats};
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
     let ops = Arc::new(AtomicU64::new(0));
     let (window, controller) = MeasurementWindow::new();
-    let scheduler = options.rate.map(|rate| RequestScheduler::start(rate, options.connections)).transpose()?;
+    let scheduler = options.rate.map(|rate| RequestPacer::start(rate, options.connections)).transpose()?;
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
         let pace = scheduler.as_ref().map_or(RequestPacing::ClosedLoop, |scheduler| scheduler.pace(number));

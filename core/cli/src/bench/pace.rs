@@ -26,14 +26,14 @@ impl RequestSchedule {
 
 /// Wakes each connection when its next request is due. Uses a dedicated thread, because tokio's timers can be a
 /// millisecond late, which is longer than many requests take.
-pub(super) struct RequestScheduler {
+pub(super) struct RequestPacer {
     schedule: RequestSchedule,
     connections: Arc<[Notify]>,
     stopped: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl RequestScheduler {
+impl RequestPacer {
     /// Starts the schedule at the current time.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl RequestScheduler {
     }
 }
 
-impl Drop for RequestScheduler {
+impl Drop for RequestPacer {
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -142,7 +142,7 @@ mod tests {
     /// A delayed connection sends the requests that it missed, each with its original due time.
     #[tokio::test]
     async fn missed_requests_keep_their_due_time() {
-        let scheduler = RequestScheduler::start(NonZeroU32::new(1000).unwrap(), 2).unwrap();
+        let scheduler = RequestPacer::start(NonZeroU32::new(1000).unwrap(), 2).unwrap();
         let mut pace = scheduler.pace(1);
         let mut dues = Vec::new();
         while dues.len() < 3 {

@@ -45,7 +45,7 @@ pub struct TaskRateOptions {
 }
 
 /// One system, and its measurements in the order of the rounds.
-struct Contender {
+struct MeasuredSystem {
     name: &'static str,
     system: JobSystem,
     /// Each number of tasks that the system runs, with its rounds.
@@ -66,17 +66,17 @@ pub fn run(options: &TaskRateOptions) -> TestResult {
     // Build the server with the same profile as this program.
     let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
     let menagerie = JobSystem::menagerie(binary(profile)?, &std::env::current_exe()?)?;
-    let mut menagerie = Contender::new("Menagerie", menagerie, &options.backlogs)?;
+    let mut menagerie = MeasuredSystem::new("Menagerie", menagerie, &options.backlogs)?;
     let mut celery = None;
     if !options.no_celery {
         let system = JobSystem::celery(options.python.as_deref())?;
-        celery = Some(Contender::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
+        celery = Some(MeasuredSystem::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
     }
     let mut baseline = None;
     if let Some(folder) = &options.baseline {
         let folder = folder.canonicalize()?;
         let system = JobSystem::menagerie(MenagerieBinary::at(folder.join("menagerie")), &folder.join("harness"))?;
-        baseline = Some(Contender::new("baseline", system, &[])?);
+        baseline = Some(MeasuredSystem::new("baseline", system, &[])?);
     }
     let mut all: Vec<_> = [Some(&mut menagerie), baseline.as_mut(), celery.as_mut()].into_iter().flatten().collect();
     for round in 1..=options.rounds {
@@ -96,7 +96,11 @@ pub fn run(options: &TaskRateOptions) -> TestResult {
 }
 
 /// Prints one line for each target, and returns the number of missed targets.
-fn check_targets(menagerie: &Contender, celery: Option<&Contender>, baseline: Option<&Contender>) -> usize {
+fn check_targets(
+    menagerie: &MeasuredSystem,
+    celery: Option<&MeasuredSystem>,
+    baseline: Option<&MeasuredSystem>,
+) -> usize {
     let mut missed = 0;
     let mut check = |name: String, samples: Samples, target: &str, limit: f64| {
         let is_met = if target == ">=" { samples.median() >= limit } else { samples.median() <= limit };
@@ -152,7 +156,7 @@ fn reply_bytes(tasks: f64, round: &BacklogRound) -> f64 {
     round.reply_bytes as f64 / tasks
 }
 
-impl Contender {
+impl MeasuredSystem {
     /// Warms up `system`.
     fn new(name: &'static str, mut system: JobSystem, backlogs: &[usize]) -> TestResult<Self> {
         system.idle_latencies(10)?;
@@ -160,7 +164,7 @@ impl Contender {
             system.run_backlog(WARM_UP_TASKS)?;
         }
         let backlogs = backlogs.iter().map(|tasks| (*tasks, Vec::new())).collect();
-        Ok(Contender { name, system, backlogs, latencies: Samples::default() })
+        Ok(MeasuredSystem { name, system, backlogs, latencies: Samples::default() })
     }
 
     fn measure_latency(&mut self, tasks: usize) -> TestResult {

@@ -16,7 +16,7 @@ use super::member::ServiceMember;
 use super::txns::{config_of, last_zxid_of};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
-use crate::sim::violation::CommitHistory;
+use crate::sim::violation::CommitChecker;
 pub use crate::sim::violation::violated;
 use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 
@@ -24,7 +24,7 @@ use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 #[derive(Debug)]
 pub struct ServiceOracle {
     /// The committed transactions and the leader of each epoch.
-    pub commits: CommitHistory,
+    pub commits: CommitChecker,
     /// The amount by which the injected corruption changes a tree's digest, once it has been injected.
     pub corruption: Option<u64>,
     records: Vec<TxnRecord>,
@@ -43,7 +43,7 @@ impl ServiceOracle {
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (records, digests, sessions, issued_sessions) = Default::default();
         ServiceOracle {
-            commits: CommitHistory::new(quorum),
+            commits: CommitChecker::new(quorum),
             corruption: None,
             records,
             digests,

@@ -11,7 +11,7 @@ use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::master_worker::paths::ClusterPaths;
 use crate::master_worker::transition::Assignment;
 
-/// The value of [`Attempt::progress`] while there is nothing to write. It is the bit pattern of a NaN.
+/// The value of [`TaskAttempt::progress`] while there is nothing to write. It is the bit pattern of a NaN.
 const NO_PROGRESS: u64 = u64::MAX;
 
 /// The second argument of a handler: it describes the current attempt, reports progress and fences writes.
@@ -29,7 +29,7 @@ const NO_PROGRESS: u64 = u64::MAX;
 /// # drop(worker);
 /// ```
 #[derive(Debug, Clone)]
-pub struct TaskContext(pub(super) Arc<Attempt>);
+pub struct TaskContext(pub(super) Arc<TaskAttempt>);
 
 /// The state that the attempts of one registration share.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(super) struct WorkerRegistration {
 
 /// The state of one attempt, which its handler and the worker's loop share.
 #[derive(Debug)]
-pub(super) struct Attempt {
+pub(super) struct TaskAttempt {
     pub(super) assignment: Assignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
@@ -109,10 +109,10 @@ impl TaskContext {
     }
 }
 
-impl Attempt {
+impl TaskAttempt {
     pub(super) fn new(assignment: Assignment, czxid: Zxid, registration: Arc<WorkerRegistration>) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
-        Arc::new(Attempt { assignment, czxid, registration, is_claimed, is_over, progress })
+        Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }
 
     /// Returns `true` for the first caller only: either the handler may start, or the task can be handed back.

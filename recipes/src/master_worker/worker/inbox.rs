@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{Attempt, TaskContext, WorkerRegistration};
+use super::context::{TaskAttempt, TaskContext, WorkerRegistration};
 use super::handler::{HandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -78,7 +78,7 @@ enum Phase {
 
 /// Cancels its handler when it is dropped.
 struct ActiveAttempt {
-    attempt: Arc<Attempt>,
+    attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
     progress: Option<[Op; 2]>,
@@ -129,7 +129,7 @@ impl Drainable for Inbox<'_> {
     fn stop_taking(&mut self) {
         self.is_draining = true;
         self.forget_request_in_flight();
-        self.hand_back(Attempt::claim);
+        self.hand_back(TaskAttempt::claim);
     }
 
     fn has_started_jobs(&self) -> bool {
@@ -300,7 +300,7 @@ impl<'a> Inbox<'a> {
             return;
         }
         let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
-        let attempt = Attempt::new(assignment, czxid, Arc::clone(&self.registration));
+        let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration));
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
         let handler = self.handlers.spawn(async move {
             let slot = slot.await;
@@ -317,7 +317,7 @@ impl<'a> Inbox<'a> {
             self.on_joined(joined);
         }
         if self.wanted_slots() == 0 {
-            self.hand_back(Attempt::claim);
+            self.hand_back(TaskAttempt::claim);
         }
         let (now, paths) = (Instant::now(), &self.registration.paths);
         if now < self.next_progress {
@@ -351,7 +351,7 @@ impl<'a> Inbox<'a> {
     }
 
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
-    fn hand_back(&mut self, select: impl Fn(&Attempt) -> bool) {
+    fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
         for entry in self.entries.values_mut() {
             if let Phase::Active(active) = &entry.phase
                 && select(&active.attempt)
