@@ -9,6 +9,7 @@ const WRITES: usize = 100_000;
 
 /// The clients and the hardware. Times are in microseconds.
 #[derive(Clone)]
+#[allow(clippy::struct_field_names, reason = "the suffix gives the unit")]
 struct Load {
     fsync_us: u64,
     /// The time from the end of an fsync until the commit.
