@@ -134,7 +134,7 @@ fn writers_on_a_timer_are_not_delayed() {
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
-/// Each `sync` of a client ends a hold before its deadline. A writer that is left alone must not wait for those.
+/// Each `sync` of a client ends a hold before its deadline. The policy must still notice that writers have left.
 #[test]
 fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
