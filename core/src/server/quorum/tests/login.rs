@@ -88,18 +88,18 @@ async fn peer_without_login_or_with_wrong_password_is_rejected() {
     let strict = TestTransport::start(settings_with_auth(1, &members, SaslRolloutStep::Required, "secret")).await;
     let mut unauthenticated = TestTransport::start(settings_with_auth(2, &members, SaslRolloutStep::None, "")).await;
     let mut wrong = TestTransport::start(settings_with_auth(3, &members, SaslRolloutStep::Outgoing, "guessed")).await;
+    // The two ports fail in no particular order, so they are tried one after the other.
     for other in [&mut unauthenticated, &mut wrong] {
         other.quorum.notify(1, &vote(2, 1));
+        other.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
         other.quorum.connect(1);
     }
     // A peer with the wrong password never gets a link. A peer that skips the login has its link closed.
     wrong.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
-    wrong.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     let link = |input| if let ZabInput::Connected { link, .. } = input { Some(link) } else { None };
     let link = unauthenticated.until(link).await;
     unauthenticated.send(link, &ZabPacket::Commit { zxid: Zxid::new(1, 1) });
     unauthenticated.until_input(ZabInput::LinkClosed { link }).await;
-    unauthenticated.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     strict.quorum.stop().await;
 }
 
@@ -110,8 +110,8 @@ async fn login_is_rejected_immediately_if_sasl_is_disabled() {
     let plain = TestTransport::start(settings_with_auth(1, &members, SaslRolloutStep::None, "")).await;
     let mut eager = TestTransport::start(settings_with_auth(2, &members, SaslRolloutStep::Outgoing, "secret")).await;
     eager.quorum.connect(1);
-    eager.quorum.notify(1, &vote(2, 1));
     eager.until_input(ZabInput::ConnectFailed { leader: 1 }).await;
+    eager.quorum.notify(1, &vote(2, 1));
     eager.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     plain.quorum.stop().await;
 }
