@@ -1,5 +1,5 @@
-//! The leader holds proposals for a group commit when fsyncs are slow and several clients each wait for their own
-//! write. Killing the leader under that load must lose no acknowledged write.
+//! The leader holds proposals for a group commit when several clients each wait for their own write. Killing the leader
+//! under that load must lose no acknowledged write.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

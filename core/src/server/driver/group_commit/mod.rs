@@ -58,7 +58,8 @@ pub(crate) struct GroupCommit {
     window: RateWindow,
     /// The number of windows until the phase ends.
     windows_left: u32,
-    /// The number of consecutive trials that have succeeded, or failed. One of the two is zero.
+    /// The number of consecutive trials that have succeeded, or failed, up to the last index of
+    /// [`DELAYING_WINDOWS`] or [`BACKOFF_WINDOWS`]. One of the two is zero.
     successes: usize,
     failures: usize,
     /// The number of proposals that completes a batch.
@@ -156,9 +157,10 @@ impl GroupCommit {
 
     /// Compares a released batch of `size` proposals with the predicted size.
     fn check_prediction(&mut self, size: usize, fsync: Duration, now: Instant) {
-        // A good batch is assumed to save a quarter of an fsync.
-        let wait_in_savings = 4.0 * fsync.clamp(MIN_WAIT, MAX_WAIT).div_duration_f64(fsync);
-        let timeout_cost = (wait_in_savings as usize).clamp(1, MAX_TIMEOUT_COST);
+        // A full batch is assumed to save a quarter of an fsync. A timeout costs the number of full batches that
+        // make up for the wait.
+        let batches_to_repay_wait = 4.0 * fsync.clamp(MIN_WAIT, MAX_WAIT).div_duration_f64(fsync);
+        let timeout_cost = (batches_to_repay_wait as usize).clamp(1, MAX_TIMEOUT_COST);
         let peak_pending = std::mem::take(&mut self.peak_pending);
         let cost = if size < self.batch_size {
             (self.short_batches, self.overfull_batches) = (self.short_batches + 1, 0);
