@@ -15,7 +15,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::master_worker::{Master, TaskKind, TaskStatus, Worker};
+use menagerie_recipes::master_worker::{Master, TaskKind, TaskStatus, Worker, WorkerEvent};
 use menagerie_recipes::{Error, HandlerError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
@@ -362,6 +362,21 @@ async fn task_that_outlasts_the_grace_period_loses_no_attempt() -> TestResult {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
+    let _master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1).grace_period(SHORT)).await?;
+    assert_eq!(worker.started().await?.task(), running.name());
+    worker.request_shutdown();
+    assert_eq!(worker.interrupted().await?, running.name());
+    let next = worker.wait_for("the next event", Some).await?;
+    assert_eq!(next, WorkerEvent::Unregistered);
+    Ok(())
+}
+
 /// Regression test: an outage that the worker's session survived counted as a death, so a task with one attempt became
 /// a dead letter.
 #[tokio::test]
@@ -375,6 +390,7 @@ async fn outage_that_the_session_survives_uses_no_attempt() -> TestResult {
     worker.proxy.partition().await;
     skip_time(LONG_SESSION_TIMEOUT).await?;
     eventually("the handler is cancelled", async || Ok(first.is_cancelled()), |is_cancelled| *is_cancelled).await?;
+    assert_eq!(worker.interrupted().await?, task.name());
     worker.proxy.heal();
     let _master = cluster.master("m2").await?;
     let second = worker.started().await?;

@@ -68,6 +68,12 @@ pub enum WorkerEvent {
         /// The task's name.
         task: String,
     },
+    /// The worker cancelled a running handler, because the grace period ended or the session may have expired. It now
+    /// hands the task back, which uses no attempt. If the session did expire, the master counts a worker death instead.
+    Interrupted {
+        /// The task's name.
+        task: String,
+    },
 }
 
 /// The application's event callback.

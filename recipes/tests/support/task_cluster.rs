@@ -244,6 +244,11 @@ impl MasterOrWorker<WorkerEvent> {
         let wanted = |event| if let WorkerEvent::Dropped { task } = event { Some(task) } else { None };
         self.wait_for("the worker drops a task", wanted).await
     }
+
+    pub(crate) async fn interrupted(&mut self) -> TestResult<String> {
+        let wanted = |event| if let WorkerEvent::Interrupted { task } = event { Some(task) } else { None };
+        self.wait_for("the worker interrupts a handler", wanted).await
+    }
 }
 
 /// Waits for a task to succeed.

@@ -139,7 +139,13 @@ impl Drainable for Inbox<'_> {
     fn cancel_running(&mut self) {
         self.forget_request_in_flight();
         self.collect_outcomes();
-        self.hand_back(|_| true);
+        self.hand_back(TaskAttempt::claim);
+        // The remaining attempts have started their handlers.
+        let listener = &self.worker.listener;
+        self.hand_back(|attempt| {
+            listener.emit(WorkerEvent::Interrupted { task: attempt.assignment.task.clone() });
+            true
+        });
     }
 }
 
