@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::journal::{JournalEntry, TaskOutcome};
 
-/// The `max_attempts` of every task.
+/// The `max_attempts` of a task. A flaky task has one more.
 pub const MAX_ATTEMPTS: u32 = 3;
 /// Maximum number of workers that a poison task may abort. Deaths that it shares with other tasks do not count as
 /// attempts.
@@ -123,6 +123,9 @@ pub struct TaskLedger {
     pub(super) collected: u32,
     /// The process id of the last elected master.
     pub(super) master: Option<u32>,
+    /// The number of interrupted handlers for each task name. A worker can report one before the client has recorded
+    /// the name.
+    interruptions: BTreeMap<String, usize>,
 }
 
 impl TaskLedger {
@@ -134,6 +137,7 @@ impl TaskLedger {
             finished: 0,
             collected: 0,
             master: None,
+            interruptions: BTreeMap::new(),
         }
     }
 
@@ -148,6 +152,7 @@ impl TaskLedger {
                     log.duplicates.extend(log.name.replace(name));
                 }
                 JournalEntry::Started(task, pid) => self.tasks[task as usize].starts.push(pid),
+                JournalEntry::Interrupted(name) => *self.interruptions.entry(name).or_default() += 1,
                 JournalEntry::Observed(task, outcome) => {
                     self.finished += u32::from(self.tasks[task as usize].outcomes.is_empty());
                     self.tasks[task as usize].outcomes.push(outcome);
@@ -163,9 +168,10 @@ impl TaskLedger {
     /// Describes each task that does not have exactly one outcome, or has the wrong one.
     pub fn violations(&self) -> Vec<String> {
         let describe = |(number, behavior, log): (u32, TaskBehavior, &TaskLog)| {
-            check_task(number, behavior, log)
+            let interruptions = log.name.as_ref().and_then(|name| self.interruptions.get(name)).copied().unwrap_or(0);
+            check_task(number, behavior, log, interruptions)
                 .err()
-                .map(|problem| format!("task {number} ({behavior:?}) {problem}: {log:?}"))
+                .map(|problem| format!("task {number} ({behavior:?}) {problem}: {log:?}, {interruptions} interrupted"))
         };
         self.iter().filter_map(describe).collect()
     }
@@ -196,7 +202,7 @@ impl TaskLedger {
     }
 }
 
-fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog) -> Result<(), &'static str> {
+fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog, interruptions: usize) -> Result<(), &'static str> {
     use TaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};
     let require = |condition: bool, problem| if condition { Ok(()) } else { Err(problem) };
     require(log.duplicates.is_empty(), "was created twice")?;
@@ -214,7 +220,9 @@ fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog) -> Result<(), 
             let error = error.ok_or("is innocent, but went to the dead letters")?;
             require(message.contains(&error) || message.contains(WORKER_DEATH), "has a wrong error")?;
             require(behavior == FailsPermanently || *attempts >= MAX_ATTEMPTS, "had too few attempts")?;
-            require(log.starts.len() <= *attempts as usize, "started more often than its attempt count says")?;
+            // A task that is handed back during an outage starts again without using an attempt.
+            let max_starts = *attempts as usize + interruptions;
+            require(log.starts.len() <= max_starts, "started more often than its attempt count says")?;
             require(behavior != Poison || log.starts.len() <= MAX_POISON_STARTS, "aborted too many workers")
         }
         TaskOutcome::Cancelled => {

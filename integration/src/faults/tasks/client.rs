@@ -145,7 +145,9 @@ impl ChaosClient {
     }
 
     async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<Output>> {
-        let submit = self.tasks.submit(task).max_attempts(MAX_ATTEMPTS).backoff(BACKOFF, BACKOFF).result_ttl(FOREVER);
+        // A flaky task must survive as many worker deaths as any other innocent task, besides its planned failure.
+        let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == TaskBehavior::Flaky);
+        let submit = self.tasks.submit(task).max_attempts(max_attempts).backoff(BACKOFF, BACKOFF).result_ttl(FOREVER);
         let is_planted = self.plant_bugs && task.0 == PLANTED_LOSS;
         let submit = match task.1 {
             TaskBehavior::Hangs => submit.timeout(HANG_TIMEOUT),

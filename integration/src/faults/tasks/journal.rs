@@ -17,6 +17,8 @@ pub enum JournalEntry {
     Submitted(u32, String),
     /// The process with the second number as its id started a task's handler.
     Started(u32, u32),
+    /// A worker cancelled the running handler of the task with this name, to hand the task back.
+    Interrupted(String),
     /// The client read a task's outcome.
     Observed(u32, TaskOutcome),
     /// The client removed a finished task.

@@ -9,7 +9,7 @@ use std::{io, process, thread};
 use futures_util::FutureExt;
 use menagerie_core::client::Client;
 use menagerie_recipes::HandlerError;
-use menagerie_recipes::master_worker::{Master, MasterEvent, TaskContext, Worker};
+use menagerie_recipes::master_worker::{Master, MasterEvent, TaskContext, Worker, WorkerEvent};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::sync::oneshot;
 use tracing::{Instrument, warn};
@@ -74,17 +74,22 @@ async fn play_role(args: &ChaosPeerArgs) -> TestResult {
     match args.role {
         PeerRole::Master => {
             let on_event = move |event| {
-                if matches!(event, MasterEvent::Elected { .. })
-                    && let Err(error) = journal.record(&JournalEntry::Elected(process::id()))
-                {
-                    warn!(%error, "cannot write to the journal");
+                if matches!(event, MasterEvent::Elected { .. }) {
+                    record_event(&journal, &JournalEntry::Elected(process::id()));
                 }
             };
             Master::new().on(&client).result_ttl(RECEIPT_TTL).on_event(on_event).run_until(closed).await?;
         }
         PeerRole::Worker => {
+            let event_journal = Arc::clone(&journal);
+            let on_event = move |event| {
+                if let WorkerEvent::Interrupted { task } = event {
+                    record_event(&event_journal, &JournalEntry::Interrupted(task));
+                }
+            };
             let handler = async move |task, context| handle(task, &context, &journal, plant_bugs).await;
-            Worker::new().on(&client).concurrency(WORKER_CONCURRENCY).handle(handler).run_until(closed).await?;
+            let worker = Worker::new().on(&client).concurrency(WORKER_CONCURRENCY).on_event(on_event);
+            worker.handle(handler).run_until(closed).await?;
         }
         PeerRole::Client => {
             let submitter = ChaosClient::new(&client, journal, args.tasks, plant_bugs);
@@ -95,6 +100,13 @@ async fn play_role(args: &ChaosPeerArgs) -> TestResult {
         }
     }
     Ok(client.close().await?)
+}
+
+/// Writes a journal entry from an event callback, which cannot return an error.
+fn record_event(journal: &Journal, entry: &JournalEntry) {
+    if let Err(error) = journal.record(entry) {
+        warn!(%error, "cannot write to the journal");
+    }
 }
 
 async fn handle(

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{self, Client, Version};
 use tokio::runtime::Runtime;
 
 use super::check::TaskLedger;
@@ -190,11 +190,27 @@ async fn remove_dead_letters(client: &Client, ledger: &TaskLedger) -> TestResult
 
 /// Lists the znodes other than [`DIRECTORIES`] and `allowed`, in which `/*` matches any child.
 async fn unexpected_znodes(client: &Client, allowed: &[&str]) -> TestResult<Vec<String>> {
-    client.sync("/").await?;
-    let mut znodes = leaks::all_znodes(client).await?;
+    let mut znodes = current_znodes(client).await?;
     znodes.retain(|path| {
         let pattern = format!("{}/*", path.rsplit_once('/').unwrap_or_default().0);
         !DIRECTORIES.iter().chain(allowed).any(|it| it == path || *it == pattern)
     });
     Ok(znodes)
+}
+
+/// Lists all znodes. Retries after a connection loss, because a stalled machine can cause an election at any time.
+async fn current_znodes(client: &Client) -> TestResult<Vec<String>> {
+    let deadline = Instant::now() + STALL_TIMEOUT;
+    let list = async || {
+        client.sync("/").await?;
+        leaks::all_znodes(client).await
+    };
+    loop {
+        let listed = list().await;
+        let is_retryable = listed.as_ref().is_err_and(|it| it.downcast_ref().is_some_and(client::Error::is_retryable));
+        if !is_retryable || Instant::now() > deadline {
+            return listed;
+        }
+        tokio::time::sleep(LEAK_POLL_INTERVAL).await;
+    }
 }

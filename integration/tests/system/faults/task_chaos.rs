@@ -61,6 +61,24 @@ fn wrong_outcomes_are_violations() {
     }
 }
 
+/// Regression test: the check failed a correct run if an outage interrupted a task that later became a dead letter.
+#[test]
+fn each_interruption_allows_one_more_start() {
+    const HANGING_TASK: u32 = 51;
+    for (starts, interrupted, is_violation) in [(4, "hanging", false), (5, "hanging", true), (4, "other", true)] {
+        let mut ledger = TaskLedger::new(100);
+        ledger.apply((0..starts).map(|pid| JournalEntry::Started(HANGING_TASK, pid)));
+        ledger.apply([
+            JournalEntry::Interrupted(interrupted.to_owned()),
+            JournalEntry::Submitted(HANGING_TASK, "hanging".to_owned()),
+            JournalEntry::Observed(HANGING_TASK, TaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() }),
+            JournalEntry::Collected(HANGING_TASK),
+        ]);
+        let violation = ledger.violations().into_iter().find(|it| it.starts_with(&format!("task {HANGING_TASK} ")));
+        assert_eq!(violation.is_some(), is_violation, "{starts} starts, {interrupted} interrupted: {violation:?}");
+    }
+}
+
 /// Only the counted targets are checked here, because times depend on the machine.
 #[test]
 fn cost_per_task_meets_its_targets() -> TestResult {
