@@ -109,6 +109,21 @@ async fn leader_moves_to_the_named_member_only_if_that_can_lead() -> TestResult 
     Ok(())
 }
 
+/// Regression test: the reply blamed the successor and said that the leader was unchanged, although the leader could
+/// still perform the move.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_that_the_leader_does_not_answer_has_an_unknown_outcome() -> TestResult {
+    // The followers must keep following the paused leader for longer than the action waits.
+    let mut ensemble = http::three_members()?.0.set("syncLimit", "400").set("initLimit", "400").start()?;
+    let (leader, follower) = (ensemble.wait_until_all_serve()?, ensemble.follower()?);
+    let operator = log_in(&ensemble.connect_string_of(&[follower]), SUPER_USER).await?;
+    ensemble.member(leader).pause()?;
+    let response = operator.operator_action(&OperatorAction::MoveLeader { to: Some(follower) }).await?;
+    let message = response.ok_or("the server has no actions")?.message;
+    assert!(message.contains("Check the outcome"), "{message}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_work_in_a_mixed_ensemble_or_say_why_not() -> TestResult {
     let Some(pair) = SoftwarePair::find()? else { return Ok(()) };

@@ -89,7 +89,8 @@ async fn move_leader(
         let cause = to.map_or_else(|| of_any.to_owned(), |id| format!("Member {id} {of_named}"));
         ActionError::new(code, format!("{cause}. Member {old} is still the leader."))
     };
-    match submit(context, caller, &OperatorAction::MoveLeader { to }).await {
+    let answer = submit(context, caller, &OperatorAction::MoveLeader { to }).await;
+    match answer {
         // If the role has changed, the leader may have stepped down before its answer arrived.
         Ok(()) | Err(ErrorCode::OperationTimeout) => {}
         Err(code @ ErrorCode::NewConfigNoQuorum) => {
@@ -100,6 +101,8 @@ async fn move_leader(
     // The leader abandons the transfer or steps down within one tick.
     let limit = 2 * Duration::from_millis(context.config.tick_time_ms.into());
     if wait_for_role(&mut roles, limit, |role| role != before).await.is_none() {
+        // A leader that has not answered may still perform the move.
+        answer.map_err(leader_error)?;
         let code = ErrorCode::NewConfigNoQuorum;
         return Err(refused(code, "is far behind or does not respond", "All followers are far behind"));
     }
