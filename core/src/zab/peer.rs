@@ -67,7 +67,9 @@ pub struct ZabPeer {
     /// The time at which the oldest of `early_learners` connected.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
-    /// The time at which another candidate's turn began during the current role.
+    /// The time at which this member, in its current role, first learned that a voter has moved on to another election
+    /// round or candidate (see `election/fallback.rs`). A learner that still waits for the new epoch then asks the
+    /// elected server whether it leads.
     pub(super) superseded_ms: Option<u64>,
     /// The number of consecutive roles that ended before serving clients.
     failed_attempts: u32,

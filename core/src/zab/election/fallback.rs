@@ -239,7 +239,8 @@ impl ElectionFallback {
         steps * RANK_STEP
     }
 
-    /// Returns the stall, unless no quorum has been LOOKING for longer than a failed attempt can take.
+    /// Returns the recorded election stall, unless it has expired. A stall expires when the time since a quorum was
+    /// last LOOKING exceeds the longest time that a failed attempt to establish a leader can take.
     fn ongoing_stall(&self, now_ms: u64) -> Option<ElectionStall> {
         self.stall.filter(|stall| now_ms <= stall.confirmed_ms + self.max_timeout_ms + self.plain_timeout_ms)
     }

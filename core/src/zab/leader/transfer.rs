@@ -71,7 +71,7 @@ impl Leader {
     pub(in crate::zab) fn advance_transfer(&mut self, core: &PeerCore) -> TransferStep {
         if let Some(LeadershipTransfer::Checking { to, mark, until_ms }) = self.transfer {
             if core.now_ms >= until_ms || core.members.is_reconfig_pending() {
-                tracing::warn!(?to, "leadership transfer abandoned: the follower is behind, or the members change");
+                tracing::warn!(?to, "leadership transfer abandoned: the successor is behind, or a reconfig is pending");
                 self.transfer = None;
             } else if let Some(successor) = self.find_successor(core, to, mark) {
                 tracing::info!(successor, outstanding = self.outstanding(), "transferring leadership");

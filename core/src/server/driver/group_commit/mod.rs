@@ -76,7 +76,8 @@ pub(crate) struct GroupCommit {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum DelayPhase {
-    /// No delays. The last window gives the rate to beat, and the number of writers.
+    /// Proposals are not delayed. The last measurement window gives the number of writers, and the baseline write rate
+    /// that a trial must exceed.
     Observing,
     /// Delays for two windows. The first one aligns the writers, and the second is compared with `baseline_rate`, in
     /// writes per second.
