@@ -27,7 +27,7 @@ pub(crate) struct StatusOptions {
     pub(crate) ensemble: EnsembleOptions,
 
     #[command(flatten)]
-    limits: TimeLimits,
+    limits: StatusTimeoutOptions,
 
     /// Print one JSON document
     #[arg(long)]
@@ -42,11 +42,11 @@ pub(crate) struct HealthOptions {
     servers: TargetServerOptions,
 
     #[command(flatten)]
-    limits: TimeLimits,
+    limits: StatusTimeoutOptions,
 }
 
 #[derive(Debug, Clone, Copy, clap::Args)]
-struct TimeLimits {
+struct StatusTimeoutOptions {
     /// Time limit for a server's response, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     timeout: u64,
@@ -56,7 +56,7 @@ struct TimeLimits {
     wait: u32,
 }
 
-impl TimeLimits {
+impl StatusTimeoutOptions {
     /// Repeats `attempt` until its result passes or `--wait` is over, and returns the last result.
     async fn retry<T>(self, mut attempt: impl AsyncFnMut(Duration) -> T, passes: impl Fn(&T) -> bool) -> T {
         let deadline = Instant::now() + Duration::from_secs(self.wait.into());

@@ -76,7 +76,7 @@ enum WatchdogState {
 
 /// The purpose for which a thread is started. A new watchdog must not run a task first, because that task may block.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ThreadRole {
+enum PoolThreadRole {
     Worker,
     Watchdog,
 }
@@ -109,8 +109,8 @@ impl WorkerPool {
             max_threads: max_client_threads + RESERVED_THREADS,
         });
         let mut state = pool.lock();
-        let started = pool.add_thread(&mut state, ThreadRole::Worker);
-        let started = started.and_then(|()| pool.add_thread(&mut state, ThreadRole::Watchdog));
+        let started = pool.add_thread(&mut state, PoolThreadRole::Worker);
+        let started = started.and_then(|()| pool.add_thread(&mut state, PoolThreadRole::Watchdog));
         drop(state);
         started.inspect_err(|_| pool.stop())?;
         Ok(pool)
@@ -167,7 +167,7 @@ impl WorkerPool {
         }
     }
 
-    fn add_thread(self: &Arc<Self>, state: &mut PoolState, role: ThreadRole) -> io::Result<()> {
+    fn add_thread(self: &Arc<Self>, state: &mut PoolState, role: PoolThreadRole) -> io::Result<()> {
         let pool = Arc::clone(self);
         state.threads.push(std::thread::Builder::new().name("menagerie-io".to_owned()).spawn(move || pool.work(role))?);
         state.awake += 1;
@@ -175,7 +175,7 @@ impl WorkerPool {
     }
 
     /// Starts a thread if the limit allows it. The executor also works with the threads that it has.
-    fn try_add_thread(self: &Arc<Self>, state: &mut PoolState, role: ThreadRole) {
+    fn try_add_thread(self: &Arc<Self>, state: &mut PoolState, role: PoolThreadRole) {
         if state.threads.len() < self.max_threads
             && Instant::now() >= state.next_spawn
             && let Err(error) = self.add_thread(state, role)
@@ -185,9 +185,9 @@ impl WorkerPool {
         }
     }
 
-    fn work(self: &Arc<Self>, role: ThreadRole) {
+    fn work(self: &Arc<Self>, role: PoolThreadRole) {
         let mut state = self.lock();
-        if role == ThreadRole::Watchdog {
+        if role == PoolThreadRole::Watchdog {
             state = self.sleep(state);
         }
         let mut now = Instant::now();
@@ -252,7 +252,7 @@ impl WorkerPool {
                 (state.wakeups, state.awake) = (state.wakeups + 1, state.awake + 1);
                 self.sleeper_wanted.notify_one();
             } else {
-                self.try_add_thread(state, ThreadRole::Worker);
+                self.try_add_thread(state, PoolThreadRole::Worker);
             }
         }
     }
@@ -296,7 +296,7 @@ impl WorkerPool {
         if state.sleeping > state.wakeups {
             self.sleeper_wanted.notify_one();
         } else if !state.is_stopped {
-            self.try_add_thread(&mut state, ThreadRole::Watchdog);
+            self.try_add_thread(&mut state, PoolThreadRole::Watchdog);
         }
         state
     }

@@ -28,7 +28,7 @@ enum NetChannel {
 
 /// An event queued on a channel.
 #[derive(Debug)]
-enum ChannelEvent {
+enum TestNetworkEvent {
     Input(ZabInput),
     Dialled,
 }
@@ -42,7 +42,7 @@ pub(crate) struct TestMember {
 pub(crate) struct TestNetwork {
     pub(crate) now_ms: u64,
     pub(crate) members: BTreeMap<ServerId, TestMember>,
-    channels: BTreeMap<NetChannel, VecDeque<ChannelEvent>>,
+    channels: BTreeMap<NetChannel, VecDeque<TestNetworkEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<LinkId, [ServerId; 2]>,
     /// Whether empty votes are delivered to LOOKING members. ZooKeeper members ignore them.
@@ -138,8 +138,10 @@ impl TestNetwork {
         };
         match (channel, event) {
             (NetChannel::Dial(from, to), _) => self.connect(from, to),
-            (NetChannel::Disk(to) | NetChannel::Votes(_, to), ChannelEvent::Input(input)) => self.deliver(to, input),
-            (NetChannel::Link(link, from), ChannelEvent::Input(input)) => {
+            (NetChannel::Disk(to) | NetChannel::Votes(_, to), TestNetworkEvent::Input(input)) => {
+                self.deliver(to, input);
+            }
+            (NetChannel::Link(link, from), TestNetworkEvent::Input(input)) => {
                 let to = self.links.get(&link).and_then(|ends| ends.iter().find(|end| **end != from));
                 if let Some(to) = to.copied() {
                     self.deliver(to, input);
@@ -154,13 +156,13 @@ impl TestNetwork {
     pub(crate) fn kill(&mut self, id: ServerId) {
         self.members.remove(&id);
         for peer in self.ids() {
-            self.enqueue(NetChannel::Votes(id, peer), ChannelEvent::Input(ZabInput::ElectionLinkDown { peer: id }));
+            self.enqueue(NetChannel::Votes(id, peer), TestNetworkEvent::Input(ZabInput::ElectionLinkDown { peer: id }));
         }
         let involves_member = |ends: &[ServerId; 2]| ends.contains(&id);
         let links: Vec<LinkId> =
             self.links.iter().filter(|(_, ends)| involves_member(ends)).map(|(link, _)| *link).collect();
         for link in links {
-            self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::LinkClosed { link }));
+            self.enqueue(NetChannel::Link(link, id), TestNetworkEvent::Input(ZabInput::LinkClosed { link }));
         }
     }
 
@@ -171,7 +173,7 @@ impl TestNetwork {
         (self.rng % below as u64) as usize
     }
 
-    fn enqueue(&mut self, channel: NetChannel, event: ChannelEvent) {
+    fn enqueue(&mut self, channel: NetChannel, event: TestNetworkEvent) {
         self.channels.entry(channel).or_default().push_back(event);
     }
 
@@ -195,26 +197,26 @@ impl TestNetwork {
         let member = self.members.get_mut(&id).unwrap();
         match output {
             ZabOutput::Persist { seq, .. } => {
-                self.enqueue(NetChannel::Disk(id), ChannelEvent::Input(ZabInput::Persisted { through: seq }));
+                self.enqueue(NetChannel::Disk(id), TestNetworkEvent::Input(ZabInput::Persisted { through: seq }));
             }
             ZabOutput::Notify { to, notification } => {
                 let is_looking = self.members.get(&to).is_some_and(|member| member.role == ZabRole::Looking);
                 if self.delivers_empty_votes || !is_looking || notification.leader != i64::MIN {
                     self.enqueue(
                         NetChannel::Votes(id, to),
-                        ChannelEvent::Input(ZabInput::Notification { from: id, notification }),
+                        TestNetworkEvent::Input(ZabInput::Notification { from: id, notification }),
                     );
                 }
             }
-            ZabOutput::Connect { leader } => self.enqueue(NetChannel::Dial(id, leader), ChannelEvent::Dialled),
+            ZabOutput::Connect { leader } => self.enqueue(NetChannel::Dial(id, leader), TestNetworkEvent::Dialled),
             ZabOutput::Send { link, packet } => {
-                self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::Packet { link, packet }));
+                self.enqueue(NetChannel::Link(link, id), TestNetworkEvent::Input(ZabInput::Packet { link, packet }));
             }
             ZabOutput::Flush { link } => {
-                self.enqueue(NetChannel::Disk(id), ChannelEvent::Input(ZabInput::Flushed { link }));
+                self.enqueue(NetChannel::Disk(id), TestNetworkEvent::Input(ZabInput::Flushed { link }));
             }
             ZabOutput::Disconnect { link } => {
-                self.enqueue(NetChannel::Link(link, id), ChannelEvent::Input(ZabInput::LinkClosed { link }));
+                self.enqueue(NetChannel::Link(link, id), TestNetworkEvent::Input(ZabInput::LinkClosed { link }));
             }
             ZabOutput::Committed { zxid, .. } => member.committed.push(zxid),
             ZabOutput::RoleChanged(role) => member.role = role,

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{Outcome, RunError, exit_code};
+use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::{Signals, is_shutdown};
@@ -94,7 +94,7 @@ pub(crate) async fn cron(options: &CronOptions, session: &Session, signals: &mut
         pin!(schedule.run_until(requested, |tick| run_tick(options, session, tick, forwarded.subscribe())));
     loop {
         tokio::select! {
-            ended = &mut running => return ended.map(|()| 0).map_err(RunError::from),
+            ended = &mut running => return ended.map(|()| 0).map_err(RunCliError::from),
             signal = signals.recv() => {
                 let is_idle = forwarded.send(signal).is_err();
                 if is_shutdown(signal) || (is_idle && signal == Signal::HUP) {

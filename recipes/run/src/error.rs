@@ -18,10 +18,10 @@ const EXIT_NOT_FOUND: u8 = 127;
 const EXIT_SIGNAL_BASE: i32 = 128;
 
 /// The exit code of a subcommand, or the reason why it failed.
-pub(crate) type Outcome = Result<u8, RunError>;
+pub(crate) type Outcome = Result<u8, RunCliError>;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RunError {
+pub(crate) enum RunCliError {
     /// An invalid argument, or a file that cannot be used.
     #[error("{0}")]
     Usage(String),
@@ -39,25 +39,27 @@ pub(crate) enum RunError {
     Recipe(#[from] menagerie_recipes::Error),
 }
 
-impl RunError {
+impl RunCliError {
     pub(crate) fn usage(message: impl Display) -> Self {
-        RunError::Usage(message.to_string())
+        RunCliError::Usage(message.to_string())
     }
 
     /// Returns a function for `map_err` that names the `action` that failed.
     pub(crate) fn io(action: &'static str) -> impl Fn(io::Error) -> Self {
-        move |source| RunError::Io { action, source }
+        move |source| RunCliError::Io { action, source }
     }
 
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            RunError::NoServer { .. } => EXIT_NO_SERVER,
-            RunError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => EXIT_NO_SERVER,
-            RunError::Lost { .. } => EXIT_LOST,
-            RunError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
-            RunError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
-            RunError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
-            RunError::Usage(_) | RunError::Io { .. } | RunError::Recipe(_) => EXIT_FAILURE,
+            RunCliError::NoServer { .. } => EXIT_NO_SERVER,
+            RunCliError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
+                EXIT_NO_SERVER
+            }
+            RunCliError::Lost { .. } => EXIT_LOST,
+            RunCliError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
+            RunCliError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
+            RunCliError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
+            RunCliError::Usage(_) | RunCliError::Io { .. } | RunCliError::Recipe(_) => EXIT_FAILURE,
         }
     }
 }

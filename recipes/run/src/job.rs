@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::error::RunError;
+use crate::error::RunCliError;
 use crate::processes::Processes;
 use crate::session::StopDeadline;
 use crate::signals::{Signals, is_shutdown};
@@ -55,7 +55,7 @@ impl CommandLine {
     }
 
     /// Fails if the program is missing or not executable, without running it.
-    pub(crate) fn check_executable(&self) -> Result<(), RunError> {
+    pub(crate) fn check_executable(&self) -> Result<(), RunCliError> {
         let name = self.words.first().cloned().unwrap_or_default();
         let program = name.to_string_lossy().into_owned();
         let files: Vec<PathBuf> = if program.contains('/') {
@@ -69,7 +69,7 @@ impl CommandLine {
             return Ok(());
         }
         let errno = if files.iter().any(|file| file.exists()) { Errno::ACCESS } else { Errno::NOENT };
-        Err(RunError::Spawn { program, source: errno.into() })
+        Err(RunCliError::Spawn { program, source: errno.into() })
     }
 }
 
@@ -88,13 +88,13 @@ pub(crate) struct RunningCommand {
 }
 
 impl RunningCommand {
-    pub(crate) async fn start(mut command: Command) -> Result<Self, RunError> {
+    pub(crate) async fn start(mut command: Command) -> Result<Self, RunCliError> {
         let started = Instant::now();
-        let watchdog = Watchdog::start().await.map_err(RunError::io("start the watchdog process"))?;
+        let watchdog = Watchdog::start().await.map_err(RunCliError::io("start the watchdog process"))?;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
-        let child = spawned.map_err(|source| RunError::Spawn { program, source })?;
-        let pid = pid_of(&child).map_err(RunError::io("find the command's process"))?;
+        let child = spawned.map_err(|source| RunCliError::Spawn { program, source })?;
+        let pid = pid_of(&child).map_err(RunCliError::io("find the command's process"))?;
         let mut job = RunningCommand {
             child,
             pid,
@@ -159,8 +159,8 @@ impl RunningCommand {
     }
 
     /// Waits for the command to exit, and kills the processes that it leaves behind. Cancel safe.
-    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, RunError> {
-        let status = self.child.wait().await.map_err(RunError::io("wait for the command"))?;
+    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, RunCliError> {
+        let status = self.child.wait().await.map_err(RunCliError::io("wait for the command"))?;
         if self.is_killed {
             return Ok(status);
         }
@@ -187,7 +187,7 @@ impl RunningCommand {
     }
 
     /// Forwards signals until the command exits. Cancel safe.
-    pub(crate) async fn forward_signals(&mut self, signals: &mut Signals) -> Result<ExitStatus, RunError> {
+    pub(crate) async fn forward_signals(&mut self, signals: &mut Signals) -> Result<ExitStatus, RunCliError> {
         loop {
             tokio::select! {
                 biased;
@@ -202,7 +202,7 @@ impl RunningCommand {
         &mut self,
         signals: &mut Signals,
         doubt: impl Future<Output = StopDeadline>,
-    ) -> Result<JobEnd, RunError> {
+    ) -> Result<JobEnd, RunCliError> {
         let doubt = tokio::select! {
             biased;
             doubt = doubt => doubt,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
-use crate::error::{EXIT_NOT_ACQUIRED, Outcome, RunError, exit_code};
+use crate::error::{EXIT_NOT_ACQUIRED, Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, JobEnd, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -111,7 +111,7 @@ pub(crate) async fn lock(options: &LockOptions, session: &Session, signals: &mut
             session.close().await;
             Ok(exit_code(status))
         }
-        JobEnd::Stopped { reason, .. } => Err(RunError::Lost { path: options.path.clone(), reason }),
+        JobEnd::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
     }
 }
 
@@ -123,7 +123,7 @@ pub(crate) async fn leader(options: &LeaderOptions, session: &Session, signals: 
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
             JobEnd::Exited(status) => return Ok(exit_code(status)),
             JobEnd::Stopped { reason, was_shutting_down: true } => {
-                return Err(RunError::Lost { path: options.path.clone(), reason });
+                return Err(RunCliError::Lost { path: options.path.clone(), reason });
             }
             JobEnd::Stopped { reason, was_shutting_down: false } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
@@ -139,7 +139,7 @@ async fn run_holding(
     command: &CommandLine,
     session: &Session,
     signals: &mut Signals,
-) -> Result<JobEnd, RunError> {
+) -> Result<JobEnd, RunCliError> {
     let confirmed = async {
         tokio::select! {
             biased;

@@ -8,7 +8,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
-use crate::error::{Outcome, RunError};
+use crate::error::{Outcome, RunCliError};
 use crate::session::{ConnectOptions, Session};
 use crate::signals::Signals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
@@ -136,7 +136,7 @@ enum TaskCommand {
 /// Parses the command line, runs the subcommand, and returns the exit code of the process.
 pub fn run() -> ExitCode {
     let code = try_run().unwrap_or_else(|error| {
-        if !matches!(error, RunError::Interrupted(_)) {
+        if !matches!(error, RunCliError::Interrupted(_)) {
             note!("{error}");
         }
         error.exit_code()
@@ -146,7 +146,7 @@ pub fn run() -> ExitCode {
 
 fn try_run() -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(RunError::io("start the async runtime"))?;
+    let runtime = runtime.map_err(RunCliError::io("start the async runtime"))?;
     if std::env::args_os().nth(1).is_some_and(|argument| argument == watchdog::ARGUMENT) {
         let _context = runtime.enter();
         return watchdog::run();
@@ -156,7 +156,7 @@ fn try_run() -> Outcome {
         Err(error) if error.use_stderr() => return Err(usage_error(&error)),
         Err(help) => help.exit(),
     };
-    connect.kerberos_environment().ensure_set().map_err(RunError::io("restart with the Kerberos environment"))?;
+    connect.kerberos_environment().ensure_set().map_err(RunCliError::io("restart with the Kerberos environment"))?;
     if std::env::var_os(LOG_VARIABLE).is_some() {
         start_logging(EnvFilter::from_env(LOG_VARIABLE));
     }
@@ -170,7 +170,7 @@ fn try_run() -> Outcome {
             tasks::print(&script).map(|()| 0)
         }
         CliCommand::Man { directory } => {
-            clap_mangen::generate_to(Cli::command(), directory).map(|()| 0).map_err(RunError::io("write the manual"))
+            clap_mangen::generate_to(Cli::command(), directory).map(|()| 0).map_err(RunCliError::io("write the manual"))
         }
     };
     // Do not wait for blocking threads: one may still be resolving a host name.
@@ -181,7 +181,7 @@ fn try_run() -> Outcome {
 async fn run_service(command: &ServiceCommand, connect: &ConnectOptions) -> Outcome {
     let mut signals = Signals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
-    signals.reraise_sigint(outcome.as_ref().map_or_else(RunError::exit_code, |code| *code));
+    signals.reraise_sigint(outcome.as_ref().map_or_else(RunCliError::exit_code, |code| *code));
     outcome
 }
 
@@ -227,7 +227,7 @@ fn start_logging(filter: EnvFilter) {
 }
 
 /// Shortens clap's message to its first paragraph and one hint, on one line.
-fn usage_error(error: &clap::Error) -> RunError {
+fn usage_error(error: &clap::Error) -> RunCliError {
     let text = error.to_string();
     let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
     let mut tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
@@ -239,7 +239,7 @@ fn usage_error(error: &clap::Error) -> RunError {
         None if lacks_separator => "put `--` before the command",
         None => "see --help",
     };
-    RunError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
+    RunCliError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use menagerie_recipes::{ErrorCode, LossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::error::RunError;
+use crate::error::RunCliError;
 use crate::values;
 
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,26 +66,26 @@ impl ConnectOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<Session, RunError> {
+    pub(crate) async fn connect(&self) -> Result<Session, RunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
             Some(limit) => builder.connect_timeout(limit).wait_for_servers(),
             None => builder.connect_timeout(DEFAULT_CONNECT_TIMEOUT),
         };
-        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(RunError::usage)?;
-        let builder = credentials.apply_to(builder).map_err(RunError::usage)?;
-        let builder = builder.tls_from(properties).map_err(RunError::usage)?;
+        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(RunCliError::usage)?;
+        let builder = credentials.apply_to(builder).map_err(RunCliError::usage)?;
+        let builder = builder.tls_from(properties).map_err(RunCliError::usage)?;
         // Creating a session also goes through the leader, so it counts as the first sync.
         let (sender, confirmed) = watch::channel(Instant::now());
         let client = builder.connect().await.map_err(|error| {
             if error.is_refused() || error.is_timeout() {
-                RunError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
+                RunCliError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
             } else if error.code() == Some(ErrorCode::BadArguments) {
                 // The message already names the connect string, or the other invalid setting.
-                RunError::usage(error.reason())
+                RunCliError::usage(error.reason())
             } else {
-                RunError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
+                RunCliError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));

@@ -8,7 +8,7 @@ use std::task::Poll;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::error::RunError;
+use crate::error::RunCliError;
 
 const FORWARDED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 /// Signals that are discarded, because a suspended runner could not stop its command. The terminal sends TTIN and TTOU
@@ -29,14 +29,14 @@ impl Signals {
     /// Installs the handlers, for the rest of the process's life.
     ///
     /// A signal that this process inherited as ignored, as under `nohup`, stays ignored for the command too.
-    pub(crate) fn install() -> Result<Self, RunError> {
+    pub(crate) fn install() -> Result<Self, RunCliError> {
         let ignored = ignored_mask();
         let is_handled = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
         for signal in SUSPENDING.into_iter().filter(is_handled) {
             drop(catch(signal)?);
         }
         let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
-        Ok(Signals { receivers: receivers.collect::<Result<_, RunError>>()?, has_received_sigint: false })
+        Ok(Signals { receivers: receivers.collect::<Result<_, RunCliError>>()?, has_received_sigint: false })
     }
 
     /// Waits for the next signal. Cancel safe.
@@ -73,18 +73,18 @@ impl Signals {
     }
 
     /// Runs `work`, and cancels it if an [interrupt](Signals::interrupt) arrives first.
-    pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunError> {
+    pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunCliError> {
         tokio::select! {
             biased;
-            signal = self.interrupt() => Err(RunError::Interrupted(signal)),
+            signal = self.interrupt() => Err(RunCliError::Interrupted(signal)),
             output = work => Ok(output),
         }
     }
 }
 
 /// Replaces the default action of `signal` permanently. The signal is discarded if the receiver is dropped.
-fn catch(signal: Signal) -> Result<unix::Signal, RunError> {
-    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(RunError::io("install a signal handler"))
+fn catch(signal: Signal) -> Result<unix::Signal, RunCliError> {
+    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(RunCliError::io("install a signal handler"))
 }
 
 /// Returns the ignored signals, with bit `n - 1` for signal `n`. It is empty on systems without Linux's `/proc`.

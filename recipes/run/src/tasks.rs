@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use menagerie_recipes::master_worker::{TaskClient, TaskResults};
 use menagerie_recipes::{Bytes, Client};
 
-use crate::error::{EXIT_TASK_FAILED, Outcome, RunError};
+use crate::error::{EXIT_TASK_FAILED, Outcome, RunCliError};
 use crate::values;
 
 /// How long `submit --wait` waits before it checks that a master and a worker are running.
@@ -104,7 +104,7 @@ pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome 
     }
     let mut input = Vec::new();
     // Blocking is harmless here: the session has its own thread, and this process runs no command.
-    io::stdin().read_to_end(&mut input).map_err(RunError::io("read the standard input"))?;
+    io::stdin().read_to_end(&mut input).map_err(RunCliError::io("read the standard input"))?;
     let tasks = options.cluster.tasks(client);
     if !options.lines {
         let mut builder = with_options!(tasks.submit_raw(&options.kind, input));
@@ -220,11 +220,11 @@ pub(crate) async fn requeue(options: &TaskNameOptions, client: &Client) -> Outco
 }
 
 /// Prints `text` as one line, even if it quotes an error message of several lines.
-fn print_line(text: &str) -> Result<(), RunError> {
+fn print_line(text: &str) -> Result<(), RunCliError> {
     print((text.replace('\n', " ") + "\n").as_bytes())
 }
 
-pub(crate) fn print(bytes: &[u8]) -> Result<(), RunError> {
+pub(crate) fn print(bytes: &[u8]) -> Result<(), RunCliError> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(RunError::io("write the output"))
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(RunCliError::io("write the output"))
 }

@@ -7,7 +7,7 @@ use menagerie_recipes::cache::{CacheBuilder, CacheSnapshot};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
-use crate::error::{Outcome, RunError, exit_code};
+use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -60,7 +60,7 @@ async fn run_once(
     options: &WatchOptions,
     snapshot: &CacheSnapshot<Bytes>,
     signals: &mut Signals,
-) -> Result<Option<u8>, RunError> {
+) -> Result<Option<u8>, RunCliError> {
     let node = snapshot.get(&options.path);
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
     let mut command = options.command.build();

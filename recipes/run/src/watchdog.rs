@@ -12,7 +12,7 @@ use rustix::process::{self, Pid, Signal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use crate::error::{Outcome, RunError};
+use crate::error::{Outcome, RunCliError};
 use crate::processes::Processes;
 use crate::signals::Signals;
 
@@ -56,10 +56,10 @@ pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
 /// Runs the watchdog process. Must be called inside a runtime.
 pub(crate) fn run() -> Outcome {
     if process::getpgrp() != process::getpid() {
-        return Err(RunError::usage(format_args!("{ARGUMENT} is for internal use")));
+        return Err(RunCliError::usage(format_args!("{ARGUMENT} is for internal use")));
     }
     let _forwarded = Signals::install()?;
-    io::stdout().write_all(b"\n").map_err(RunError::io("notify the runner"))?;
+    io::stdout().write_all(b"\n").map_err(RunCliError::io("notify the runner"))?;
     let mut command = String::new();
     // An error also means that the runner is gone.
     let _ = io::stdin().read_to_string(&mut command);
@@ -69,6 +69,6 @@ pub(crate) fn run() -> Outcome {
         let _ = process::kill_process_group(group, Signal::KILL);
     }
     process::kill_current_process_group(Signal::KILL)
-        .map_err(|error| RunError::io("kill the command")(error.into()))?;
+        .map_err(|error| RunCliError::io("kill the command")(error.into()))?;
     Ok(0)
 }

@@ -15,7 +15,7 @@ use tokio::process::ChildStdout;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{Outcome, RunError, exit_code};
+use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -113,7 +113,7 @@ struct TaskCommandRunner {
     command: CommandLine,
     session: Session,
     /// Reports that the command cannot be started. A clone exists for as long as a command runs.
-    failures: mpsc::Sender<RunError>,
+    failures: mpsc::Sender<RunCliError>,
     /// Requests the shutdown of the worker.
     stop: Arc<Notify>,
 }
@@ -128,7 +128,7 @@ impl TaskCommandRunner {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
         let job = match RunningCommand::start(command).await {
-            Err(error @ RunError::Spawn { .. }) => {
+            Err(error @ RunCliError::Spawn { .. }) => {
                 // The task is not at fault. The shutdown hands it back, which uses no attempt.
                 let _ = self.failures.try_send(error);
                 self.stop.notify_one();
@@ -161,7 +161,7 @@ impl TaskCommandRunner {
 }
 
 /// Waits for the command to exit. Stops it once the sender of `cancelled` is dropped.
-async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunError> {
+async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunCliError> {
     tokio::select! {
         biased;
         _ = cancelled.changed() => {}

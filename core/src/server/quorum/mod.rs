@@ -70,7 +70,7 @@ use security::PeerSecurity;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use reports::PeerReports;
-pub(crate) use settings::{MemberSettings, TransportSettings};
+pub(crate) use settings::{MemberSettings, QuorumTransportSettings};
 pub(crate) use snapshots::{SnapshotSource, SnapshotStore};
 
 /// Interval at which `flush` polls the send queues.
@@ -81,7 +81,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 
 /// State shared by all tasks of the transport.
 struct TransportState {
-    settings: TransportSettings,
+    settings: QuorumTransportSettings,
     addresses: PeerAddresses,
     security: Arc<PeerSecurity>,
     failed_logins: FailedLogins,
@@ -132,7 +132,7 @@ impl QuorumTransport {
     /// # Panics
     /// If called outside a tokio runtime.
     pub(crate) async fn start(
-        settings: TransportSettings,
+        settings: QuorumTransportSettings,
         inputs: PeerInputSink,
         snapshots: Arc<dyn SnapshotStore>,
         executor: TaskSpawner,

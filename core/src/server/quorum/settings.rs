@@ -16,7 +16,7 @@ const WINDOW_BYTES: usize = 32 << 20;
 
 /// Settings of one member's quorum transport.
 #[derive(Clone, Debug)]
-pub(crate) struct TransportSettings {
+pub(crate) struct QuorumTransportSettings {
     /// This member's id, from `myid`.
     pub(crate) server_id: ServerId,
     /// All members, including this one.
@@ -47,7 +47,7 @@ pub(crate) struct TransportSettings {
     pub(crate) tls: ServerTlsConfig,
 }
 
-impl TransportSettings {
+impl QuorumTransportSettings {
     /// Returns true if `sslQuorum` or `quorum.auth.serverRequireSasl` is on. Only listed servers may then join.
     pub(super) fn requires_authentication(&self) -> bool {
         self.tls.quorum || self.auth.as_ref().is_some_and(|auth| auth.is_required)
@@ -74,7 +74,7 @@ pub(crate) struct MemberSettings {
     /// The configuration for [`zab::ZabPeer::new`].
     pub(crate) zab: zab::ZabConfig,
     /// The settings for [`super::QuorumTransport::start`].
-    pub(crate) transport: TransportSettings,
+    pub(crate) transport: QuorumTransportSettings,
 }
 
 impl MemberSettings {
@@ -98,7 +98,7 @@ impl MemberSettings {
             max_diff_syncs: quorum.max_concurrent_diff_syncs as usize,
             ..zab::ZabConfig::new(server_id, ensemble.clone())
         };
-        let transport = TransportSettings {
+        let transport = QuorumTransportSettings {
             server_id,
             ensemble: ensemble.clone(),
             listen_on_all: quorum.listen_on_all_ips,

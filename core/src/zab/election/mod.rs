@@ -19,7 +19,7 @@ use monitor::{ElectionMonitor, StalledElectionReport};
 pub use monitor::MissingVotes;
 
 use super::epoch::NO_HISTORY;
-use super::members::{Candidacy, MembershipState};
+use super::members::{CandidateEligibility, MembershipState};
 use super::quorum::RequiredQuorums;
 use super::{ServerId, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
@@ -89,7 +89,7 @@ pub(super) struct FastLeaderElection {
     /// Whether this server is a voter in the active or the pending configuration.
     is_voter: bool,
     /// In which rounds this server is a candidate.
-    candidacy: Candidacy,
+    candidacy: CandidateEligibility,
     quorums: Arc<RequiredQuorums>,
     config: Bytes,
     /// The last configuration text received that differed from `config`. Cached to avoid parsing it again.
@@ -202,7 +202,7 @@ impl FastLeaderElection {
         now_ms: u64,
         not_before_ms: u64,
         (last, epoch): (Zxid, u32),
-        candidacy: Candidacy,
+        candidacy: CandidateEligibility,
         out: &mut VecDeque<ZabOutput>,
     ) {
         self.monitor.begin(now_ms);
@@ -598,7 +598,8 @@ impl FastLeaderElection {
     fn enter_round(&mut self, now_ms: u64, round: i64) {
         self.fallback.abandon_round(now_ms, &self.vote, self.vote.leader == self.me);
         (self.round, self.highest_round) = (round, self.highest_round.max(round));
-        let is_temporary_candidate = self.candidacy == Candidacy::AlternateRounds && self.is_candidate_round();
+        let is_temporary_candidate =
+            self.candidacy == CandidateEligibility::AlternateRounds && self.is_candidate_round();
         self.withdraw_at_ms = is_temporary_candidate.then(|| now_ms + CANDIDACY_TIMEOUT_FACTOR * self.min_resend_ms);
     }
 
@@ -612,8 +613,8 @@ impl FastLeaderElection {
         let ranked = ElectionVote { peer_epoch: self.own.peer_epoch + self.fallback.rank(now_ms), ..self.own };
         match self.candidacy {
             _ if !self.has_history() => self.own,
-            Candidacy::Always => ranked,
-            Candidacy::AlternateRounds if self.is_candidate_round() => ranked,
+            CandidateEligibility::Always => ranked,
+            CandidateEligibility::AlternateRounds if self.is_candidate_round() => ranked,
             _ if self.is_voter => self.withdrawal_vote(),
             _ => NO_VOTE,
         }

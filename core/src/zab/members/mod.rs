@@ -18,7 +18,7 @@ use crate::wire::ensemble::{EnsembleConfig, MemberRole};
 
 /// The election rounds in which a server is a candidate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Candidacy {
+pub(super) enum CandidateEligibility {
     /// Never a candidate; follows the leader that the others elect.
     Never,
     /// A candidate in every second round.
@@ -97,11 +97,11 @@ impl MembershipState {
     /// A voter of the active configuration always is. A voter of only the pending configuration becomes one after a
     /// leader failed to establish itself (`after_failure`), since only pending members may have the full history. It
     /// does not start as one, because ZooKeeper members cannot find a leader outside their active configuration.
-    pub(super) fn candidacy(&self, after_failure: bool) -> Candidacy {
+    pub(super) fn candidacy(&self, after_failure: bool) -> CandidateEligibility {
         match self.role() {
-            Some(MemberRole::Participant) => Candidacy::Always,
-            _ if after_failure && self.quorums.is_voter(self.me) => Candidacy::AlternateRounds,
-            _ => Candidacy::Never,
+            Some(MemberRole::Participant) => CandidateEligibility::Always,
+            _ if after_failure && self.quorums.is_voter(self.me) => CandidateEligibility::AlternateRounds,
+            _ => CandidateEligibility::Never,
         }
     }
 
@@ -221,7 +221,7 @@ mod tests {
         assert!(!is_quorum(&members, &[1, 2]) && !is_quorum(&members, &[4, 5]) && is_quorum(&members, &[2, 3, 4]));
         assert_eq!(members.activate(Zxid(6)), None);
         assert_eq!(members.activate(Zxid(7)).map(|now| now.version), Some(7));
-        assert!(is_quorum(&members, &[4, 5]) && members.candidacy(true) == Candidacy::Never);
+        assert!(is_quorum(&members, &[4, 5]) && members.candidacy(true) == CandidateEligibility::Never);
         assert_eq!(members.activate(Zxid(8)), None, "activation is reported once");
     }
 

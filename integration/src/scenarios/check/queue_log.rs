@@ -63,7 +63,7 @@ pub struct QueuePaths {
 
 /// The state of every item, according to the committed transactions.
 #[derive(Default)]
-pub struct QueueItemLog {
+pub struct CommittedQueueState {
     /// The ids of the committed puts, in order.
     pub put: Vec<i64>,
     /// The items in the queue, by znode path.
@@ -74,14 +74,14 @@ pub struct QueueItemLog {
     dead: BTreeSet<QueueItem>,
 }
 
-impl QueueItemLog {
+impl CommittedQueueState {
     /// Replays the committed transactions.
     ///
     /// # Errors
     /// A put was applied partially, the queue exceeded its capacity, or a session removed an item that it had not
     /// locked.
     pub fn read(paths: &QueuePaths, committed: &[TxnRecord]) -> Result<Self, String> {
-        let mut log = QueueItemLog::default();
+        let mut log = CommittedQueueState::default();
         for record in committed {
             let put = log.apply(paths, record)?;
             let Some(&(number, _, count)) = put.first() else { continue };

@@ -10,7 +10,7 @@ use menagerie_recipes::queue::{Delivery, QueueLayout};
 use tokio::time::Instant;
 
 use super::prelude::*;
-use crate::scenarios::check::queue_log::{QueueItem, QueueItemLog, QueueObservations, QueuePaths};
+use crate::scenarios::check::queue_log::{CommittedQueueState, QueueItem, QueueObservations, QueuePaths};
 use crate::scenarios::history::lock;
 
 const PATH: &str = "/queue";
@@ -112,7 +112,7 @@ impl RecipeScenario for QueueScenario {
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
         ensure!(left.is_none(), "the delivered item {left:?} remains");
-        let log = require(QueueItemLog::read(&self.paths(), commits.log))?;
+        let log = require(CommittedQueueState::read(&self.paths(), commits.log))?;
         check_exactly_once(history, PUT, &log.put)?;
         require(log.check(&observations))
     }

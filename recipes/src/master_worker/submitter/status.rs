@@ -177,8 +177,8 @@ pub(super) fn watch(
     task: String,
     outcome: Arc<OnceLock<StatusRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
-    let watcher = StatusWatcher { driver, task, outcome, last: None, history: None, watches: Vec::new() };
-    let step = |watcher: Option<StatusWatcher>| async move {
+    let watcher = TaskStatusWatcher { driver, task, outcome, last: None, history: None, watches: Vec::new() };
+    let step = |watcher: Option<TaskStatusWatcher>| async move {
         let mut watcher = watcher?;
         let next = watcher.next().await;
         let continues = next.as_ref().is_ok_and(|status| !status.is_final());
@@ -187,7 +187,7 @@ pub(super) fn watch(
     stream::unfold(Some(watcher), step).fuse().boxed()
 }
 
-struct StatusWatcher {
+struct TaskStatusWatcher {
     driver: Arc<SubmitDriver>,
     task: String,
     outcome: Arc<OnceLock<StatusRecord>>,
@@ -198,7 +198,7 @@ struct StatusWatcher {
     watches: Vec<OneshotWatch>,
 }
 
-impl StatusWatcher {
+impl TaskStatusWatcher {
     async fn next(&mut self) -> Result<TaskStatus, Error> {
         loop {
             if self.last.is_some() {

@@ -14,7 +14,7 @@ use super::*;
 async fn startup_fails_after_bind_retries_and_mentions_myid_first() {
     let network = network();
     let _taken = TcpListener::bind(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
-    let settings = TransportSettings { bind_attempts: 3, ..settings(1, &ensemble(&network, 1)) };
+    let settings = QuorumTransportSettings { bind_attempts: 3, ..settings(1, &ensemble(&network, 1)) };
     let begun = Instant::now();
     let refused = start_transport(settings, Arc::new(|_| {}), Arc::default()).await.unwrap_err();
     assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
@@ -32,7 +32,7 @@ async fn reconfigured_member_retries_binding_until_it_succeeds() {
     let address = format!("{network}.2:{ELECTION_PORT}");
     let taken = TcpListener::bind(&address).await.unwrap();
     let attempts = 1;
-    let before = TransportSettings { bind_attempts: attempts, ..settings(1, &ensemble(&network, 1)) };
+    let before = QuorumTransportSettings { bind_attempts: attempts, ..settings(1, &ensemble(&network, 1)) };
     let member = TestTransport::start(before).await;
     let moved = format!("server.1={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
     member.quorum.set_members(&moved.parse().unwrap());

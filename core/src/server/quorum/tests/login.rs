@@ -23,7 +23,7 @@ fn settings_with_auth(
     ensemble: &EnsembleConfig,
     step: SaslRolloutStep,
     password: &'static str,
-) -> TransportSettings {
+) -> QuorumTransportSettings {
     let auth = (step > SaslRolloutStep::None).then(|| {
         Arc::new(QuorumAuthConfig {
             mechanism: QuorumAuthMechanism::Passwords {
@@ -34,7 +34,7 @@ fn settings_with_auth(
             is_required: step >= SaslRolloutStep::Required,
         })
     });
-    TransportSettings { auth, ..settings(server_id, ensemble) }
+    QuorumTransportSettings { auth, ..settings(server_id, ensemble) }
 }
 
 /// Checks that two members at the given steps can communicate over both ports.

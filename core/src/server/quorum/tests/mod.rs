@@ -41,8 +41,8 @@ fn ensemble(network: &str, count: u8) -> EnsembleConfig {
     lines.join("\n").parse().unwrap()
 }
 
-fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> TransportSettings {
-    TransportSettings {
+fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSettings {
+    QuorumTransportSettings {
         server_id,
         ensemble: ensemble.clone(),
         listen_on_all: false,
@@ -102,7 +102,7 @@ impl SnapshotSource for TestSnapshot {
 
 /// Starts a transport on an executor that all tests share.
 async fn start_transport(
-    settings: TransportSettings,
+    settings: QuorumTransportSettings,
     inputs: PeerInputSink,
     snapshots: Arc<RecordingSnapshotStore>,
 ) -> Result<QuorumTransport, ServerError> {
@@ -119,7 +119,7 @@ struct TestTransport {
 }
 
 impl TestTransport {
-    async fn start(settings: TransportSettings) -> Self {
+    async fn start(settings: QuorumTransportSettings) -> Self {
         let (sender, batches) = mpsc::unbounded_channel();
         let snapshots = Arc::new(RecordingSnapshotStore::default());
         let sink: PeerInputSink = Arc::new(move |batch| drop(sender.send(batch)));
