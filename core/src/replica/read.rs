@@ -10,7 +10,6 @@ use bytes::{Bytes, BytesMut};
 use super::extension_reads::{self, ZnodeReadRequest};
 use super::read_cost::{
     ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
-    name_bytes,
 };
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
@@ -149,7 +148,7 @@ pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option
             node().map_or(0, |node| node.acl().iter().map(entry).sum())
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
-            node().map_or(0, |node| node.child_count() * LENGTH_BYTES + name_bytes(&node))
+            node().map_or(0, |node| node.child_count() * LENGTH_BYTES + node.child_name_bytes())
         }
         _ => return None,
     };

@@ -16,8 +16,6 @@ pub(super) const ENTRY_COST: usize = 512;
 /// The cost of each byte of a `setWatches` or `multiRead` request.
 pub(super) const SET_WATCHES_BYTE_COST: usize = 32;
 pub(super) const MULTI_READ_BYTE_COST: usize = 8;
-/// The most children whose names are measured. For a longer list, the size is extrapolated from the first name.
-const MAX_MEASURED_NAMES: usize = 4096;
 
 /// The cost of one read so far, and its limit.
 #[derive(Debug)]
@@ -54,13 +52,6 @@ impl ReadMeter {
 
     /// Adds the cost of listing the children of `node`.
     pub(super) fn charge_children(&mut self, node: &NodeRef<'_>) -> Result<(), ErrorCode> {
-        self.charge(node.child_count() * ZNODE_COST + name_bytes(node))
+        self.charge(node.child_count() * ZNODE_COST + node.child_name_bytes())
     }
-}
-
-/// Estimates the total length of the names of the children of `node`, in bounded time.
-pub(super) fn name_bytes(node: &NodeRef<'_>) -> usize {
-    let mut lengths = node.child_name_lengths();
-    let count = node.child_count();
-    if count <= MAX_MEASURED_NAMES { lengths.sum() } else { count * lengths.next().unwrap_or(0) }
 }

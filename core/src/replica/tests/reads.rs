@@ -150,6 +150,23 @@ fn reply_size_estimate_is_close() {
     assert_eq!(read::estimate_reply_bytes(&member.shared.tree(), OpCode::MultiRead, &Bytes::new()), None);
 }
 
+/// Regression test: the size of a long listing was extrapolated from the first name, so the event loop served listings
+/// of megabytes as cheap reads.
+#[test]
+fn listing_size_does_not_depend_on_the_first_name() {
+    let (mut member, session) = TestReplica::connected();
+    let child = |number: usize| format!("/a/{number:0>100}");
+    for path in ["/a".to_owned(), "/a/b".to_owned()].into_iter().chain((0..4_200).map(child)) {
+        member.call(session, OpCode::Create, &create(&path, 0));
+    }
+    for number in 0..50 {
+        member.call(session, OpCode::Delete, &PathVersionRequest { path: child(number), version: -1 });
+    }
+    let estimate = read::estimate_reply_bytes(&member.shared.tree(), OpCode::GetChildren, &get(false).to_bytes());
+    let (_, body) = member.read(session, OpCode::GetChildren, &get(false));
+    assert!((body.len()..body.len() + 150).contains(&estimate.unwrap()), "{estimate:?} for {}", body.len());
+}
+
 #[test]
 fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
     let (mut member, session) = TestReplica::connected();

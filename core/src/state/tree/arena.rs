@@ -131,11 +131,6 @@ impl NodeArena {
         std::str::from_utf8(self.body(node).name).unwrap_or_default()
     }
 
-    /// Returns the length of [`NodeArena::name`] in bytes, without validating the name.
-    pub(super) fn name_length(&self, node: &StoredNode) -> usize {
-        self.body(node).name.len()
-    }
-
     pub(super) fn data(&self, node: &StoredNode) -> Option<&[u8]> {
         self.body(node).data.get(..node.data_length()?)
     }

@@ -7,7 +7,7 @@ use super::arena::{NO_SLOT, ROOT};
 use super::effect::{LocatedNode, NewNode};
 use super::node::{NodeKind, StoredNode};
 use super::{CONFIG_PATH, DataTree, digest};
-use crate::wire::{Acl, StatPersisted, Zxid};
+use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 impl DataTree {
     /// Adds a node under its parent and returns its slot. The parent's stat is not changed.
@@ -24,7 +24,7 @@ impl DataTree {
             self.wait_queues.add(path, node, slot);
         }
         if let Some(parent) = self.arena.get_mut(parent) {
-            parent.add_child(slot);
+            parent.add_child(slot, path::name(path));
         }
         let bytes = data.map_or(0, <[u8]>::len);
         self.data_size += (path.len() + bytes) as u64;
@@ -153,7 +153,8 @@ impl DataTree {
         self.wait_queues.remove(&path, &node, slot);
         self.acls.release(node.acl);
         debug_assert_ne!(node.parent, NO_SLOT, "the root is never removed");
-        let moved = self.arena.get_mut(node.parent).and_then(|parent| parent.remove_child(node.position));
+        let name = path::name(&path);
+        let moved = self.arena.get_mut(node.parent).and_then(|parent| parent.remove_child(node.position, name));
         if let Some(moved) = moved.and_then(|slot| self.arena.get_mut(slot)) {
             moved.position = node.position;
         }

@@ -30,7 +30,16 @@ pub(super) struct StoredNode {
 #[derive(Debug, Default)]
 struct NodeDetails {
     stat: StatPersisted,
-    children: Vec<u32>,
+    /// `None` until the node gets its first child.
+    children: Option<Box<ChildList>>,
+}
+
+/// The children of a node.
+#[derive(Debug, Default)]
+struct ChildList {
+    slots: Vec<u32>,
+    /// The total length of the children's names, which gives the size of a listing in constant time.
+    name_bytes: usize,
 }
 
 impl StoredNode {
@@ -62,7 +71,7 @@ impl StoredNode {
         match &mut self.details {
             Some(details) => details.stat.clone_from(stat),
             None if *stat == initial_stat(stat.czxid, stat.ctime) => {}
-            None => self.details = Some(Box::new(NodeDetails { stat: stat.clone(), children: Vec::new() })),
+            None => self.details = Some(Box::new(NodeDetails { stat: stat.clone(), children: None })),
         }
     }
 
@@ -87,29 +96,37 @@ impl StoredNode {
     }
 
     pub(super) fn children(&self) -> &[u32] {
-        self.details.as_deref().map_or(&[], |details| &details.children)
+        self.child_list().map_or(&[], |children| &children.slots)
+    }
+
+    fn child_list(&self) -> Option<&ChildList> {
+        self.details.as_deref()?.children.as_deref()
     }
 
     pub(super) fn kind(&self) -> NodeKind {
         NodeKind::of_owner(self.details.as_ref().map_or(0, |details| details.stat.ephemeral_owner))
     }
 
-    /// Appends a child to the child list.
-    pub(super) fn add_child(&mut self, slot: u32) {
+    /// Appends the child called `name` to the child list.
+    pub(super) fn add_child(&mut self, slot: u32, name: &str) {
         let (czxid, ctime) = (self.czxid, self.ctime);
         let details = self
             .details
-            .get_or_insert_with(|| Box::new(NodeDetails { stat: initial_stat(czxid, ctime), children: Vec::new() }));
-        details.children.push(slot);
+            .get_or_insert_with(|| Box::new(NodeDetails { stat: initial_stat(czxid, ctime), children: None }));
+        let children = details.children.get_or_insert_default();
+        children.slots.push(slot);
+        children.name_bytes += name.len();
     }
 
-    /// Removes the child at `position`. If the last child was moved into the gap, returns that child's slot.
-    pub(super) fn remove_child(&mut self, position: u32) -> Option<u32> {
-        let children = &mut self.details.as_deref_mut()?.children;
+    /// Removes the child at `position`, which is called `name`. If the last child was moved into the gap, returns that
+    /// child's slot.
+    pub(super) fn remove_child(&mut self, position: u32, name: &str) -> Option<u32> {
+        let ChildList { slots: children, name_bytes } = self.details.as_deref_mut()?.children.as_deref_mut()?;
         if position as usize >= children.len() {
             return None;
         }
         children.swap_remove(position as usize);
+        *name_bytes -= name.len();
         // Shrink a large list that is now mostly empty. Small lists keep their capacity, because they are likely to
         // grow again.
         if children.capacity() > 64 && children.len() < children.capacity() / 4 {
@@ -233,10 +250,9 @@ impl<'a> NodeRef<'a> {
         slots.iter().map(|slot| arena.get(*slot).map_or("", |child| arena.name(child)))
     }
 
-    /// Returns the lengths of the children's names in bytes, in the order of [`NodeRef::children`].
-    pub fn child_name_lengths(&self) -> impl Iterator<Item = usize> + use<'a> {
-        let arena = &self.tree.arena;
-        self.node.children().iter().map(|slot| arena.get(*slot).map_or(0, |child| arena.name_length(child)))
+    /// Returns the total length of the children's names in bytes, in constant time.
+    pub fn child_name_bytes(&self) -> usize {
+        self.node.child_list().map_or(0, |children| children.name_bytes)
     }
 
     /// Returns the children's types, in the order of [`NodeRef::children`].
