@@ -46,6 +46,7 @@ impl Replica {
             self.check_digest(&record, tree.digest());
             trigger_watches(&shared, &record.header, &changes, &mut self.replies);
             changes.clear();
+            self.record_failed_walk(&tree, &record, &origin);
             self.reply_to_origin(&record, &origin, outcome);
             for reply in deferred {
                 self.send_deferred_reply(&tree, reply);
@@ -57,6 +58,19 @@ impl Replica {
         self.applied = last;
         self.leading.pending.applied(last);
         self.leading.close_queue.applied(last);
+    }
+
+    /// Charges a session of this member for the subtrees of a recursive delete that failed. The leader may have walked
+    /// them, but the transaction holds only error codes.
+    fn record_failed_walk(&mut self, tree: &DataTree, record: &TxnRecord, origin: &TxnOrigin) {
+        let TxnOrigin::Request { steps: Some(steps), .. } = origin else { return };
+        let txns = if let Txn::Multi(txns) = &record.txn { txns } else { std::slice::from_ref(&record.txn) };
+        if matches!(txns.first(), Some(Txn::Error { .. })) {
+            let max_znodes = self.config.walk_budget() / extension_writes::DELETE_OVERHEAD_BYTES;
+            let cost = extension_writes::visited_znodes(tree, steps, max_znodes) as u64;
+            self.work.add(cost);
+            self.shared.load().record_writes([(record.header.client_id, cost)], self.now.monotonic_ms);
+        }
     }
 
     fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: TxnOutcome) {

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 
 use super::reply::put_reply;
 use super::validate::WriteValidator;
-use crate::state::tree::TxnOutcome;
+use crate::state::tree::{DataTree, TxnOutcome};
 use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::proto::{
     CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, RemoveRecursiveRequest,
@@ -125,8 +125,8 @@ pub(super) enum OpResultMapping {
     /// A `create2`, which the transaction does not distinguish from a `create`.
     Create2,
     CreateIfNotExists,
-    /// A `removeRecursive` of this path. Its deletes end with the transaction for that path.
-    RemoveRecursive(String),
+    /// A `removeRecursive`. Its deletes end with the transaction for the request's path.
+    RemoveRecursive(RemoveRecursiveRequest),
 }
 
 /// Returns a step for each operation, or `None` if the request has only operations that ZooKeeper has too.
@@ -137,11 +137,21 @@ pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[OpResultMapping]>
     let step = |op: &MultiOp| match op {
         MultiOp::Create(OpCode::Create2, _) => OpResultMapping::Create2,
         MultiOp::Create(OpCode::CreateIfNotExists, _) => OpResultMapping::CreateIfNotExists,
-        MultiOp::RemoveRecursive(request) => OpResultMapping::RemoveRecursive(request.path.clone()),
+        MultiOp::RemoveRecursive(request) => OpResultMapping::RemoveRecursive(request.clone()),
         MultiOp::Delete(_) | MultiOp::Check(_) | MultiOp::CheckNotExists(_) => OpResultMapping::DeleteOrCheck,
         _ => OpResultMapping::Write,
     };
     multi.ops.iter().any(is_extension).then(|| multi.ops.iter().map(step).collect())
+}
+
+/// Returns an upper bound on the number of znodes in `tree` that the leader visits for the recursive deletes among
+/// `steps`. Stops counting at `max`.
+pub(super) fn visited_znodes(tree: &DataTree, steps: &[OpResultMapping], max: usize) -> usize {
+    steps.iter().fold(0, |total, step| {
+        let OpResultMapping::RemoveRecursive(request) = step else { return total };
+        let limit = (request.limit as u32 as usize).min(max - total);
+        total + tree.descendants_count_up_to(&request.path, limit).unwrap_or(0).min(limit)
+    })
 }
 
 /// Returns one result per step. `standard` converts an outcome as for an ordinary multi.
@@ -187,7 +197,7 @@ pub(super) fn results(
 }
 
 fn is_descendant_delete(step: &OpResultMapping, txn: &Txn) -> bool {
-    matches!((step, txn), (OpResultMapping::RemoveRecursive(root), Txn::Delete { path }) if path != root)
+    matches!((step, txn), (OpResultMapping::RemoveRecursive(root), Txn::Delete { path }) if *path != root.path)
 }
 
 /// Appends the reply to the request `op`, which is a multi or a single operation.

@@ -13,8 +13,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
+
+use super::request::decode_body;
 use super::work;
 use crate::wire::OpCode;
+use crate::wire::proto::{MultiOp, MultiRequest};
 use crate::wire::txn::{Txn, TxnRecord};
 
 /// The cost of the writes that a connection may always have in flight.
@@ -40,7 +44,7 @@ const ACTIVE_MS: u64 = 1_000;
 const HEAVY_MS: u64 = 5_000;
 
 const WRITE_BYTES_PER_COST: usize = 256;
-/// The assumed size of an operation in a multi, which is not decoded before it is admitted.
+/// The assumed size of an operation in a multi, which is usually not decoded before it is admitted.
 const MULTI_BYTES_PER_COST: usize = 32;
 /// The read cost, as [`super::read`] measures it, that equals one unit of cost.
 const READ_COST_PER_COST: usize = 2048;
@@ -67,13 +71,20 @@ pub struct WriteWindow {
 }
 
 impl WriteWindow {
-    /// Estimates the cost of a write request of `bytes` bytes.
+    /// Estimates the cost of a write request of `bytes` bytes from its size. See also [`Self::min_cost`].
     pub fn estimate(op: OpCode, bytes: usize) -> u64 {
-        match op {
-            OpCode::Multi => 1 + (bytes / MULTI_BYTES_PER_COST) as u64,
-            OpCode::RemoveRecursive => HUGE_COST,
-            _ => 1 + (bytes / WRITE_BYTES_PER_COST) as u64,
-        }
+        let bytes_per_cost = if op == OpCode::Multi { MULTI_BYTES_PER_COST } else { WRITE_BYTES_PER_COST };
+        1 + (bytes / bytes_per_cost) as u64
+    }
+
+    /// Returns the least cost to assume for the write with this `body`, whatever its size. A recursive delete counts as
+    /// huge, also in a multi.
+    pub fn min_cost(op: OpCode, body: &Bytes) -> u64 {
+        let is_huge = match op {
+            OpCode::Multi => Self::estimate(op, body.len()) >= HUGE_COST || has_recursive_delete(body),
+            _ => op == OpCode::RemoveRecursive,
+        };
+        if is_huge { HUGE_COST } else { 0 }
     }
 
     /// Decides when `session` may dispatch a write of the estimated `cost`. Takes no lock within the window.
@@ -117,6 +128,14 @@ impl WriteWindow {
         self.burst_used += if fits { cost } else { 0 };
         fits
     }
+}
+
+/// Returns whether the body of a multi has a `removeRecursive`. Only a body that contains its opcode is decoded.
+fn has_recursive_delete(body: &Bytes) -> bool {
+    let code = OpCode::RemoveRecursive.code().to_be_bytes();
+    let is_recursive_delete = |op: &MultiOp| matches!(op, MultiOp::RemoveRecursive(_));
+    body.windows(code.len()).any(|bytes| bytes == code)
+        && decode_body::<MultiRequest>(body).is_ok_and(|multi| multi.ops.iter().any(is_recursive_delete))
 }
 
 /// The recent load from the ensemble's sessions. All times are monotonic, in milliseconds.
@@ -246,6 +265,18 @@ mod tests {
             admitted += 1;
         }
         admitted
+    }
+
+    /// Regression test: a multi with a recursive delete was priced by its few bytes, so hundreds could be in flight.
+    #[test]
+    fn multi_with_a_recursive_delete_is_huge() {
+        use crate::wire::jute::Encode;
+        use crate::wire::proto::{PathVersionRequest, RemoveRecursiveRequest};
+        // The version has the same bytes as the opcode.
+        let check = MultiOp::Check(PathVersionRequest { path: "/a".into(), version: OpCode::RemoveRecursive.code() });
+        let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/a".into(), limit: 1 });
+        let min_cost = |ops| WriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
+        assert_eq!((min_cost(vec![check.clone()]), min_cost(vec![check, remove])), (0, HUGE_COST));
     }
 
     #[test]

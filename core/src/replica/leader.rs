@@ -247,7 +247,7 @@ impl Replica {
             ephemeral_error,
             ids: &request.ids,
             acl_bytes_left: self.config.max_txn_bytes,
-            walk_budget: self.config.max_txn_bytes / 2,
+            walk_budget: self.config.walk_budget(),
             zxid: self.peer.next_zxid(),
             now,
         };

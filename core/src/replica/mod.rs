@@ -146,6 +146,11 @@ pub struct ReplicaConfig {
 }
 
 impl ReplicaConfig {
+    /// Returns the bytes of paths that the recursive deletes of one request may visit.
+    fn walk_budget(&self) -> usize {
+        self.max_txn_bytes / 2
+    }
+
     /// Returns ZooKeeper's default settings, with a tick of 2 s.
     pub fn new(server_id: u8) -> Self {
         ReplicaConfig {

@@ -586,3 +586,30 @@ fn writes_through_other_members_count_as_load() {
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
     assert_eq!(admit(&ensemble.members[&follower]), WindowAdmission::AfterReply);
 }
+
+/// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
+#[test]
+fn failed_recursive_delete_pauses_the_next_huge_request() {
+    use crate::replica::fairness::{WindowAdmission, WriteWindow};
+    use crate::wire::proto::RemoveRecursiveRequest;
+    for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
+        let mut ensemble = TestEnsemble::new();
+        let leader = ensemble.leader();
+        let id = if is_on_leader { leader } else { ensemble.follower() };
+        let [filler, polite] = [1, 2].map(|conn| ensemble.connect(leader, CONN + conn, 0).unwrap().session_id);
+        let greedy = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let paths = std::iter::once("/d".to_owned()).chain((0..5_000).map(|number| format!("/d/{number}")));
+        let ops = paths.map(|path| MultiOp::Create(OpCode::Create, create(&path, 0))).collect();
+        ensemble.call(leader, CONN + 1, filler, OpCode::Multi, &MultiRequest { ops });
+        let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/d".into(), limit });
+        let check = MultiOp::Check(PathVersionRequest { path: "/missing".into(), version: -1 });
+        let multi = MultiRequest { ops: vec![remove, check] };
+        (0..3).for_each(|_| ensemble.call(id, CONN, greedy, OpCode::Multi, &multi));
+        ensemble.call(leader, CONN + 2, polite, OpCode::Create, &create("/a", 0));
+        let member = &ensemble.members[&id];
+        assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
+        let (cost, now_ms) = (WriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
+        let admission = WriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
+        assert_eq!(matches!(admission, WindowAdmission::At(_)), is_paused, "{is_on_leader} {limit}: {admission:?}");
+    }
+}

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathRequest};
+use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathRequest, PathVersionRequest, RemoveRecursiveRequest};
 use menagerie_core::wire::{ErrorCode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
@@ -80,6 +80,8 @@ pub enum GreedyLoad {
     SmallWrites,
     /// Multis of 20,000 writes
     Multis,
+    /// 40 multis in flight, whose recursive delete of the large directory fails (Menagerie only)
+    FailingDeletes,
     /// Writes of 1 MB
     LargeWrites,
     /// Listings of the large directory
@@ -101,6 +103,12 @@ impl GreedyLoad {
             GreedyLoad::Multis => {
                 let ops = vec![MultiOp::SetData(set_data_request(GREEDY_PATH, "")); 20_000];
                 repeated(request_frame(1, OpCode::Multi, &MultiRequest { ops }), 1)
+            }
+            GreedyLoad::FailingDeletes => {
+                let remove = RemoveRecursiveRequest { path: DIRECTORY.to_owned(), limit: i32::MAX };
+                let check = PathVersionRequest { path: "/missing".to_owned(), version: -1 };
+                let ops = vec![MultiOp::RemoveRecursive(remove), MultiOp::Check(check)];
+                repeated(request_frame(1, OpCode::Multi, &MultiRequest { ops }), 20)
             }
             GreedyLoad::LargeWrites => repeated(write(&vec![7; 1_000_000]), 2),
             GreedyLoad::Listings => repeated(read(OpCode::GetChildren, DIRECTORY, false), 2),

@@ -43,6 +43,8 @@ pub(super) struct RequestMetadata {
     permit: WritePermit,
     /// The share of a forwarded write in the connection's [`WriteWindow`]. Zero for all other requests.
     cost: u64,
+    /// The result of [`WriteWindow::min_cost`] for a write. Zero for all other requests.
+    min_cost: u64,
     /// True once the scheduler has admitted a write.
     is_scheduled: bool,
     /// The request's share of `largeRequestMaxBytes`, released on drop.
@@ -254,13 +256,14 @@ impl PipelineHost for ConnectionContext {
             audit,
             permit: WritePermit::default(),
             cost: 0,
+            min_cost: write.map_or(0, |op| WriteWindow::min_cost(op, body)),
             is_scheduled: false,
             _large_request: large_request,
         }
     }
 
     fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut RequestMetadata) -> WriteAdmission {
-        let (cost, was_waiting) = (WriteWindow::estimate(op, bytes), self.permits.is_waiting());
+        let (cost, was_waiting) = (WriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // The scheduler is asked only until it agrees, so that a write never waits for it while holding a permit.
         let (scheduler, client) = self.scheduler_and_client();
         if !tag.is_scheduled && !scheduler.schedule_write(&client, cost, tag.received_ms) {
