@@ -35,7 +35,7 @@ pub struct ZabConfig {
     pub max_notification_ms: u64,
     /// The number of transactions kept in memory for DIFF syncs (`commitLogCount`).
     pub window_entries: usize,
-    /// The maximum total payload size of the committed transactions kept in memory, in bytes.
+    /// The maximum memory for the payloads of the committed transactions in the window, in bytes.
     pub window_bytes: usize,
     /// The maximum number of bytes queued for one learner's socket. Sending resumes once half of them are flushed.
     ///

@@ -20,7 +20,17 @@ pub struct LogEntry {
 /// and type. The rest can differ between members, because ZooKeeper encodes it again before logging it.
 const FINGERPRINT_BYTES: usize = 32;
 
+/// The payload length in bytes above which the server gives a transaction an allocation of its own.
+const MAX_SHARED_PAYLOAD_BYTES: usize = 64 * 1024;
+
 impl LogEntry {
+    /// Estimates the memory that the payload occupies. Allocators such as jemalloc round a large allocation up to one
+    /// of four sizes per power of two.
+    fn allocated_bytes(&self) -> usize {
+        let length = self.payload.len();
+        if length > MAX_SHARED_PAYLOAD_BYTES { length.next_multiple_of(1 << (length.ilog2() - 2)) } else { length }
+    }
+
     /// Returns the bytes that distinguish this transaction from one with the same zxid in another history.
     pub(super) fn fingerprint(&self) -> Bytes {
         self.payload.slice(..self.payload.len().min(FINGERPRINT_BYTES))
@@ -52,7 +62,7 @@ impl RecentLog {
     /// Creates a window from transactions that have all been applied. `entries` must follow `base` without gaps.
     pub fn new(base: Zxid, entries: Vec<LogEntry>, max_entries: usize, max_bytes: usize) -> Self {
         let delivered = entries.last().map_or(base, |entry| entry.zxid);
-        let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
+        let bytes = entries.iter().map(LogEntry::allocated_bytes).sum();
         let entries = entries.into();
         let (committed, retain_after) = (Zxid::ZERO, RETAIN_NOTHING);
         let mut log = RecentLog { base, entries, bytes, delivered, committed, retain_after, max_entries, max_bytes };
@@ -129,14 +139,14 @@ impl RecentLog {
     /// Appends a transaction. It must be the next in the last entry's epoch, or the first of a later epoch.
     pub fn push(&mut self, entry: LogEntry) {
         debug_assert!(follows(self.last(), entry.zxid), "{} after {}", entry.zxid, self.last());
-        self.bytes += entry.payload.len();
+        self.bytes += entry.allocated_bytes();
         self.entries.push_back(entry);
     }
 
     /// Removes all entries after `zxid`.
     pub fn truncate(&mut self, zxid: Zxid) {
         let keep = self.index_after(zxid);
-        self.bytes -= self.entries.drain(keep..).map(|entry| entry.payload.len()).sum::<usize>();
+        self.bytes -= self.entries.drain(keep..).map(|entry| entry.allocated_bytes()).sum::<usize>();
         // Truncating below the base empties the window, and the log then ends at `zxid`.
         self.base = self.base.min(zxid);
         self.delivered = self.delivered.min(zxid);
@@ -167,7 +177,7 @@ impl RecentLog {
                 (false, false) => return,
             };
             let Some(entry) = self.entries.pop_front_if(|entry| entry.zxid <= evictable_through) else { return };
-            self.bytes -= entry.payload.len();
+            self.bytes -= entry.allocated_bytes();
             self.base = entry.zxid;
         }
     }
@@ -238,6 +248,14 @@ mod tests {
             log.push(entry(1, counter));
             log.commit(Zxid::new(1, counter), drop);
         }
+        assert_eq!(log.after(Zxid::ZERO).count(), 2);
+    }
+
+    #[test]
+    fn large_entries_count_with_their_allocated_size() {
+        let payload = Bytes::from(vec![0; 650 << 10]);
+        let entries = (1..5).map(|counter| LogEntry { zxid: Zxid::new(1, counter), payload: payload.clone() });
+        let log = RecentLog::new(Zxid::ZERO, entries.collect(), 100, 3 * (768 << 10) - 1);
         assert_eq!(log.after(Zxid::ZERO).count(), 2);
     }
 

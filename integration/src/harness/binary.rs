@@ -11,7 +11,7 @@ use super::cargo;
 /// The allocator environment from the book's systemd unit.
 const JEMALLOC_ENV: [(&str, &str); 2] = [
     ("LD_PRELOAD", "libjemalloc.so.2"),
-    ("MALLOC_CONF", "background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_nslots_small_max:32"),
+    ("MALLOC_CONF", "background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_nslots_small_max:8"),
 ];
 
 /// A `menagerie` executable, and the extra environment for the servers that it runs.
