@@ -377,6 +377,24 @@ async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn prefetched_task_is_not_reported_as_interrupted_by_an_outage() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
+    let master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(1)).await?;
+    assert_eq!(worker.started().await?.task(), running.name());
+    master.shut_down().await?;
+    worker.proxy.partition().await;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    assert_eq!(worker.interrupted().await?, running.name());
+    worker.proxy.heal();
+    worker.request_shutdown();
+    assert_eq!(worker.wait_for("the next event", Some).await?, WorkerEvent::Unregistered);
+    Ok(())
+}
+
 /// Regression test: an outage that the worker's session survived counted as a death, so a task with one attempt became
 /// a dead letter.
 #[tokio::test]
