@@ -143,6 +143,7 @@ impl TestEnsemble {
                     self.zab_input(to, zab::ZabInput::Packet { link, packet });
                 }
             }
+            ReplicaOutput::Zab(zab::ZabOutput::Flush { link }) => self.zab_input(id, zab::ZabInput::Flushed { link }),
             ReplicaOutput::Zab(zab::ZabOutput::Disconnect { link }) => {
                 if let Some(to) = other(&self.links, link) {
                     self.zab_input(to, zab::ZabInput::LinkClosed { link });
@@ -607,6 +608,7 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         (0..3).for_each(|_| ensemble.call(id, CONN, greedy, OpCode::Multi, &multi));
         ensemble.call(leader, CONN + 2, polite, OpCode::Create, &create("/a", 0));
         let member = &ensemble.members[&id];
+        assert!(member.shared.tree().node("/a").is_some());
         assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
         let (cost, now_ms) = (WriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
         let admission = WriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
