@@ -99,6 +99,19 @@ impl LogIterator {
         }
     }
 
+    /// Makes the records and files that were added since the log was opened readable, if transaction `zxid` belongs in
+    /// the current file. Returns whether it does.
+    pub(super) fn refresh_if_at(&mut self, zxid: Zxid) -> Result<bool, Error> {
+        let files = log_files(self.disk.as_ref(), &self.dir)?;
+        let Some(index) = files.iter().rposition(|(first, _)| *first <= zxid) else { return Ok(false) };
+        let Some(reader) = self.current.as_mut().filter(|reader| reader.path() == files[index].1) else {
+            return Ok(false);
+        };
+        reader.refresh()?;
+        self.files = files.into_iter().skip(index + 1).map(|(_, path)| path).collect();
+        Ok(true)
+    }
+
     /// Returns the log directory.
     pub(super) fn dir(&self) -> &Path {
         &self.dir

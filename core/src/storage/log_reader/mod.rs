@@ -191,6 +191,13 @@ impl LogReader {
         Ok((self.offset, false))
     }
 
+    /// Makes the records that were appended since the file was opened readable.
+    pub(super) fn refresh(&mut self) -> Result<(), Error> {
+        self.file_len = self.disk.len(&self.path).map_err(Error::io("read", &self.path))?;
+        (self.end, self.originals) = (None, None);
+        self.seek(self.offset)
+    }
+
     /// Returns how the file ended, or `None` if the end has not been reached.
     pub fn end(&self) -> Option<&LogEnd> {
         self.end.as_ref()

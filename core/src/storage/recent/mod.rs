@@ -239,6 +239,23 @@ impl LogRangeIterator {
         self.start.take()
     }
 
+    /// Continues with the later range after `after`, up to and including `through`. Unlike [`log_range`], this does not
+    /// read the current file from its start again.
+    ///
+    /// Returns false if `after` is not at or ahead of the position in the current file. The iterator must then be
+    /// discarded.
+    ///
+    /// # Errors
+    /// Same as [`LogRangeIterator::next_entry`].
+    pub fn resume(&mut self, after: Zxid, through: Zxid) -> Result<bool, Error> {
+        if after < self.last || !self.log.refresh_if_at(after)? {
+            return Ok(false);
+        }
+        (self.start, self.through) = (None, through);
+        while self.last < after && self.next_entry()?.is_some() {}
+        Ok(self.last == after)
+    }
+
     /// Returns the next entry, or `None` after the last entry of the range.
     ///
     /// # Errors

@@ -158,6 +158,30 @@ fn range(disk: &Arc<dyn Disk>, after: Zxid, through: Zxid) -> (bool, Vec<Zxid>, 
 }
 
 #[test]
+fn resumed_range_reads_records_and_files_that_were_added() {
+    for pre_alloc_bytes in [0, 1 << 16] {
+        let (_, disk) = disk_with(&[], &[]);
+        let options = || TxnLogOptions { pre_alloc_bytes, force_sync: true, max_entry_bytes: LIMIT };
+        let append = |log: &mut TxnLog, counters| {
+            zxids_in_epoch(0, counters).iter().for_each(|zxid| log.append(*zxid, &entry(*zxid)).unwrap());
+            log.sync().unwrap();
+        };
+        let drain = |range: &mut LogRangeIterator| {
+            std::iter::from_fn(|| range.next_entry().unwrap()).map(|(zxid, _)| zxid).collect::<Vec<_>>()
+        };
+        let mut log = TxnLog::open(disk.clone(), LOG, options());
+        append(&mut log, 1..=3);
+        let mut range = log_range(&disk, Path::new(SNAP), Path::new(LOG), Zxid(1), Zxid(3), LIMIT).unwrap();
+        assert_eq!(drain(&mut range), zxids_in_epoch(0, 2..=3));
+        append(&mut log, 4..=6);
+        append(&mut TxnLog::open(disk.clone(), LOG, options()), 7..=9);
+        assert!(range.resume(Zxid(4), Zxid(8)).unwrap());
+        assert_eq!(drain(&mut range), zxids_in_epoch(0, 5..=8));
+        assert!(!range.resume(Zxid(7), Zxid(9)).unwrap(), "a range cannot move backwards");
+    }
+}
+
+#[test]
 fn range_returns_all_entries_or_fails() {
     let (old, new) = (zxids_in_epoch(1, 5..=7), zxids_in_epoch(2, 1..=4));
     let (_, disk) = disk_with(&[&old[..2], &[&old[2..], &new[..2]].concat(), &new[2..]], &[]);

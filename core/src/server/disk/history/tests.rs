@@ -80,6 +80,25 @@ fn chunks_cover_the_range_in_order() {
     }
 }
 
+/// Regression test: each range was read from the start of its log file, so a follower that had left the window fell
+/// further and further behind.
+#[test]
+fn later_range_does_not_read_the_file_from_its_start_again() {
+    let mut fixture = fixture();
+    let mut read = |after, through| {
+        fixture.readers.read(LINK, LogRangeRequest { through: at(through), ..request(after, None) });
+        let counters = fixture.next_chunk().map(|chunk| chunk.iter().map(|entry| entry.zxid.counter()).collect());
+        assert_eq!(counters, Some((after + 1..=through).collect::<Vec<_>>()));
+        // Overwrite the header of the first file, so that opening it again fails.
+        let path = fixture.readers.location.log_dir.join(format!("log.{:x}", at(3).0));
+        std::io::Write::write_all(&mut std::fs::File::options().write(true).open(path).unwrap(), b"none").unwrap();
+    };
+    // The next range, one after a gap, one that crosses into the next file, and one in a later file.
+    for (after, through) in [(5, 100), (100, 200), (300, 400), (400, 1000), (2000, 2100)] {
+        read(after, through);
+    }
+}
+
 #[test]
 fn start_outside_the_log_returns_no_history() {
     let mut fixture = fixture();
