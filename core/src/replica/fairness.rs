@@ -77,8 +77,8 @@ impl WriteWindow {
         1 + (bytes / bytes_per_cost) as u64
     }
 
-    /// Returns the least cost to assume for the write with this `body`, whatever its size. A recursive delete counts as
-    /// huge, also in a multi.
+    /// Returns the least cost to assume for the write with this `body`. A recursive delete counts as huge, also in a
+    /// small multi.
     pub fn min_cost(op: OpCode, body: &Bytes) -> u64 {
         let is_huge = match op {
             OpCode::Multi => Self::estimate(op, body.len()) >= HUGE_COST || has_recursive_delete(body),
