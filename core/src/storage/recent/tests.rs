@@ -163,7 +163,9 @@ fn resumed_range_reads_records_and_files_that_were_added() {
         let (_, disk) = disk_with(&[], &[]);
         let options = || TxnLogOptions { pre_alloc_bytes, force_sync: true, max_entry_bytes: LIMIT };
         let append = |log: &mut TxnLog, counters| {
-            zxids_in_epoch(0, counters).iter().for_each(|zxid| log.append(*zxid, &entry(*zxid)).unwrap());
+            for zxid in zxids_in_epoch(0, counters) {
+                log.append(zxid, &entry(zxid)).unwrap();
+            }
             log.sync().unwrap();
         };
         let drain = |range: &mut LogRangeIterator| {
