@@ -94,6 +94,8 @@ async fn leader_moves_to_the_named_member_only_if_that_can_lead() -> TestResult 
         let leader = ensemble.wait_until_all_serve()?;
         move_leader(&mut ensemble, (leader + offset - 1) % 3 + 1, leader % 3 + 1).await?;
     }
+    // A member's zxid shows the new epoch only after a transaction, such as the creation of this session.
+    let _client = ensemble.connect().await?;
     let (leader, follower, epoch) = (ensemble.wait_for_leader()?, ensemble.follower()?, ensemble.latest_epoch());
     let to = |id| OperatorAction::MoveLeader { to: Some(id) };
     assert!(message(&ensemble, follower, to(leader)).await?.contains("already the leader"));
