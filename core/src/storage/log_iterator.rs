@@ -70,6 +70,18 @@ impl LogIterator {
         LogIterator { expected: zxids, ..self }
     }
 
+    /// Moves the start forward to `from`, which must belong in the current or first file. Most of the transactions
+    /// before it are neither read nor verified.
+    pub(super) fn skip_to(&mut self, from: Zxid) -> Result<(), Error> {
+        self.from = from;
+        if self.current.is_none()
+            && let Some(path) = self.files.pop_front()
+        {
+            self.current = Some(LogReader::open(&self.disk, &path, self.max_entry)?);
+        }
+        self.current.as_mut().map_or(Ok(()), |reader| reader.skip_before(from))
+    }
+
     /// Returns the next transaction, or `None` at the end of the last file.
     ///
     /// # Errors

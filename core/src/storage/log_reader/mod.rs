@@ -5,6 +5,7 @@
 //! valid one may have been acknowledged, and so may a last record that is complete but has changed. Starting without it
 //! would silently lose a write.
 
+mod skip;
 mod torn;
 
 use std::borrow::Cow;

@@ -219,6 +219,7 @@ pub fn log_range(
 ) -> Result<LogRangeIterator, Error> {
     let known_zxids = KnownZxids::read(disk.as_ref(), snap_dir)?;
     let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
+    log.skip_to(after)?;
     let first = log.next_entry()?;
     let is_start_known =
         first.as_ref().is_some_and(|first| first.zxid == after || predecessor(first.zxid) == Some(after));
@@ -240,7 +241,7 @@ impl LogRangeIterator {
     }
 
     /// Continues with the later range after `after`, up to and including `through`. Unlike [`log_range`], this does not
-    /// read the current file from its start again.
+    /// visit the current file's records from its start again.
     ///
     /// Returns false if `after` is not at or ahead of the position in the current file. The iterator must then be
     /// discarded.
@@ -252,7 +253,11 @@ impl LogRangeIterator {
             return Ok(false);
         }
         (self.start, self.through) = (None, through);
-        while self.last < after && self.next_entry()?.is_some() {}
+        if self.last < after {
+            self.log.skip_to(after)?;
+            self.pending = None;
+            self.last = self.log.next_entry()?.filter(|entry| entry.zxid == after).map_or(self.last, |_| after);
+        }
         Ok(self.last == after)
     }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
+use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::storage::{MemDisk, TxnLog, TxnLogOptions};
 use crate::wire::jute::Encode;
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
@@ -202,4 +203,68 @@ fn range_returns_all_entries_or_fails() {
     assert_eq!(range(&disk, first, Zxid::new(2, 9)), (true, both[1..].to_vec(), false));
     let (_, gap) = disk_with(&[&old, &new], &[Zxid::new(2, 0)]);
     assert_eq!(range(&gap, first, last), (true, old[1..].to_vec(), false));
+}
+
+/// Regression test: a follower that left the window under large writes waited while the leader read gigabytes.
+#[test]
+fn range_does_not_read_the_large_transactions_before_it() {
+    const LARGE: usize = 1 << 20;
+    let (mem, disk) = disk_with(&[], &[]);
+    let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: LARGE };
+    let mut log = TxnLog::open(disk.clone(), LOG, options);
+    for zxid in zxids_in_epoch(0, 1..=43) {
+        let mut bytes = entry(zxid).to_vec();
+        // Odd transactions up to the 39th are large. The others take the path for small records.
+        bytes.resize(if zxid.0 < 40 && zxid.0 % 2 == 1 { LARGE } else { bytes.len() }, 7);
+        log.append(zxid, &bytes).unwrap();
+    }
+    log.sync().unwrap();
+    let open = |after, through| log_range(&disk, Path::new(SNAP), Path::new(LOG), after, through, LARGE).unwrap();
+    let mut resumed = open(Zxid(1), Zxid(2));
+    assert_eq!(resumed.next_entry().unwrap(), Some((Zxid(2), entry(Zxid(2)))));
+    let before = mem.bytes_read();
+    let mut opened = open(Zxid(41), Zxid(43));
+    assert_eq!(opened.take_start(), Some((Zxid(41), entry(Zxid(41)))));
+    assert!(resumed.resume(Zxid(41), Zxid(43)).unwrap());
+    for mut range in [opened, resumed] {
+        assert_eq!(range.next_entry().unwrap(), Some((Zxid(42), entry(Zxid(42)))));
+    }
+    let read = mem.bytes_read() - before;
+    assert!(read < LARGE as u64, "read {read} bytes");
+}
+
+/// The records before a range are not verified, so damage there must not make the range return wrong entries.
+#[test]
+fn damage_before_a_range_never_changes_its_entries() {
+    let zxids = zxids_in_epoch(0, 1..=6);
+    let (mem, disk) = disk_with(&[&zxids], &[]);
+    let path = Path::new(LOG).join("log.1");
+    let intact = mem.contents(&path).unwrap();
+    // Returns whether the range is complete.
+    let read_with = |index: usize, value: u8| {
+        let mut damaged = intact.clone();
+        damaged[index] = value;
+        mem.insert_file(&path, &damaged);
+        let opened = log_range(&disk, Path::new(SNAP), Path::new(LOG), Zxid(4), Zxid(6), LIMIT);
+        let Ok(mut range) = opened else { return false };
+        let start = range.take_start();
+        zxids[4..].iter().all(|zxid| {
+            let Ok(next) = range.next_entry() else { return false };
+            assert_eq!(start, Some((Zxid(4), entry(Zxid(4)))), "byte {index} is {value}");
+            assert_eq!(next, Some((*zxid, entry(*zxid))), "byte {index} is {value}");
+            true
+        })
+    };
+    let record_bytes = RECORD_HEADER_BYTES + entry(Zxid(1)).len() + 1;
+    for record in 0..3 {
+        let start = FILE_HEADER_BYTES + record * record_bytes;
+        for index in start..start + record_bytes {
+            read_with(index, !intact[index]);
+        }
+        // Some of these lengths end exactly at a later record.
+        for length in 0..=u8::MAX {
+            read_with(start + RECORD_HEADER_BYTES - 1, length);
+        }
+    }
+    assert!(read_with(FILE_HEADER_BYTES + record_bytes - 2, 0), "the first record's content is not read");
 }
