@@ -84,7 +84,7 @@ pub use startup::{LocalHistory, StartedStorage, StorageStartOptions, start};
 pub use store::{DurableStore, StoreOptions};
 pub use trigger::{SnapshotAction, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
-pub use watermarks::WATERMARKS_FILE;
+pub use watermarks::{WATERMARKS_FILE, durable_zxids};
 
 /// Default maximum size in bytes of a string, buffer or log entry in a file.
 ///

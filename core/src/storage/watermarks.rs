@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::disk::{self, WritableFile};
-use super::{Disk, EpochFile, Error};
+use super::{Disk, EpochFile, Error, commit_marker};
 use crate::wire::Zxid;
 
 /// The name of the file.
@@ -85,6 +85,17 @@ impl Watermarks {
     fn end_slots(&self, from: usize) -> impl Iterator<Item = u8> {
         self.ends[from..].iter().flat_map(|end| encode_slot(KIND_END, end.0 as u64))
     }
+}
+
+/// Returns the zxids that the log of the server with snapshot directory `snap_dir` is known to have reached, in
+/// ascending order and at most one per epoch. There are none if only ZooKeeper has used the directory.
+///
+/// # Errors
+/// Returns [`Error::Io`] if a file cannot be read.
+pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Error> {
+    let mut marks = Watermarks::read(disk, snap_dir)?;
+    marks.raise(commit_marker::read(disk, snap_dir)?);
+    Ok(marks.ends)
 }
 
 /// Keeps the file up to date. Call its writing methods only when all noted transactions are durable.

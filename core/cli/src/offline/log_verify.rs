@@ -1,10 +1,10 @@
-//! `menagerie log verify`: checks every record of every log file, and looks for gaps between transactions.
+//! `menagerie log verify`: checks every record of every log file, and looks for missing transactions.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::snapshot::{self, SnapshotReader};
-use menagerie_core::storage::{Disk, Error, LogEnd, LogFileEntry, LogReader, SnapshotFile, snapshot_files};
+use menagerie_core::storage::{self, Disk, Error, LogEnd, LogFileEntry, LogReader, SnapshotFile};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
@@ -29,9 +29,41 @@ struct LogFileReport {
 /// State carried from record to record across the log files of one directory.
 #[derive(Debug, Default)]
 struct LogScanState {
+    /// The previous transaction. `None` at the start, and after a damaged record.
     last: Option<Zxid>,
     /// The zxid of the newest complete snapshot. Recovery replays the log from here.
-    snapshot: Zxid,
+    snapshot: Option<Zxid>,
+    /// The highest zxid in the snapshot's name and the records so far.
+    reached: Zxid,
+    /// The zxids that the server recorded as durable.
+    durable: Vec<Zxid>,
+    /// Whether the next transaction is the first of the whole directory.
+    is_at_start: bool,
+}
+
+impl LogScanState {
+    /// Reads the snapshot directory that belongs to `log`.
+    fn read(disk: &dyn Disk, options: &LogVerifyOptions, log: &Path) -> Result<Self, OfflineToolError> {
+        let directory = match &options.snapshots {
+            Some(directory) => source::data_directory(disk, directory)?,
+            None => source::parent_dir(log).to_owned(),
+        };
+        // A running server raises these zxids after it has written the log, so they are read before it.
+        let durable = storage::durable_zxids(disk, &directory)?;
+        let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
+        Ok(LogScanState { last: None, snapshot, reached: snapshot.unwrap_or_default(), durable, is_at_start: false })
+    }
+
+    /// Returns whether transactions are missing between `before` and the later `next`.
+    fn has_gap(&self, before: Zxid, next: Zxid) -> bool {
+        let starts_epoch = next.epoch() > before.epoch() && next.counter() <= 1;
+        next != before.next() && (!starts_epoch || self.durable.iter().any(|zxid| before < *zxid && *zxid < next))
+    }
+
+    /// Returns whether recovery needs transactions that would be missing directly before `next`.
+    fn is_needed_before(&self, next: Zxid) -> bool {
+        self.snapshot.is_none_or(|snapshot| snapshot < next && self.has_gap(snapshot, next))
+    }
 }
 
 /// A damaged record or a gap in a log.
@@ -47,19 +79,42 @@ struct LogProblem {
 /// Verifies the logs and prints the results. Returns `true` if nothing is damaged or missing.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogVerifyOptions) -> OfflineToolResult {
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
-    let (mut history, mut directory) = (LogScanState::default(), None);
+    let mut whole_directories = Vec::new();
+    for argument in &options.files {
+        whole_directories.extend(source::directory(tool.disk.as_ref(), argument)?);
+    }
+    let mut is_intact = true;
+    // Check continuity only within a directory: another directory may belong to another member.
+    for files in files.chunk_by(|a, b| a.parent() == b.parent()) {
+        let is_whole = whole_directories.iter().any(|directory| files[0].parent() == Some(directory));
+        is_intact &= verify_directory(tool, options, files, is_whole)?;
+    }
+    Ok(is_intact)
+}
+
+/// Verifies `files`, which are in one directory. If they are all of its logs, also checks that the log starts early
+/// enough and has not lost its end.
+fn verify_directory(
+    tool: &mut OfflineToolContext<'_>,
+    options: &LogVerifyOptions,
+    files: &[PathBuf],
+    is_whole: bool,
+) -> OfflineToolResult {
+    let mut history = LogScanState::read(tool.disk.as_ref(), options, &files[0])?;
+    history.is_at_start = is_whole;
     let mut is_intact = true;
     for (index, path) in files.iter().enumerate() {
-        // Check continuity only within a directory: another directory may belong to another member.
-        if path.parent() != directory {
-            directory = path.parent();
-            history = LogScanState { last: None, snapshot: newest_snapshot(tool, options, path)? };
-        }
-        let has_next_file = files.get(index + 1).is_some_and(|next| next.parent() == directory);
+        let is_last = index + 1 == files.len();
         tool.start_progress(path);
         let mut findings = verify_file(tool, path, options.limits.max_buffer, &mut history)?;
-        if findings.is_empty && has_next_file {
+        if findings.is_empty && !is_last {
             findings.add_problem(0, "the file is empty, but is not the last log file", history.last);
+        }
+        if let Some(end) = history.durable.last().filter(|end| is_whole && is_last && **end > history.reached) {
+            let description = format!("the log ends here, but the server had logged transactions up to {end}");
+            findings.add_problem(findings.used, description, history.last);
+            // The incomplete record may have been acknowledged, so it is not reported as a harmless torn write.
+            findings.torn = None;
         }
         is_intact &= findings.problems.is_empty();
         let length = tool.disk.len(path).map_err(|source| Error::Io { action: "read", path: path.clone(), source })?;
@@ -69,23 +124,14 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogVerifyOptions)
     Ok(is_intact)
 }
 
-/// Returns the zxid of the newest complete snapshot, or zero if there is none.
-fn newest_snapshot(
-    tool: &OfflineToolContext<'_>,
-    options: &LogVerifyOptions,
-    log: &Path,
-) -> Result<Zxid, OfflineToolError> {
-    let disk = tool.disk.as_ref();
-    let directory = match &options.snapshots {
-        Some(directory) => source::data_directory(disk, directory)?,
-        None => source::parent_dir(log).to_owned(),
-    };
-    for file in snapshot_files(disk, &directory)?.iter().rev() {
-        if is_complete(disk, file, options.limits.max_buffer)? {
-            return Ok(file.zxid);
+/// Returns the zxid of the newest complete snapshot in `directory`.
+fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
+    for file in storage::snapshot_files(disk, directory)?.iter().rev() {
+        if is_complete(disk, file, max_length)? {
+            return Ok(Some(file.zxid));
         }
     }
-    Ok(Zxid::ZERO)
+    Ok(None)
 }
 
 /// Returns whether a snapshot was written completely. An uncompressed file needs only a check of its end; a compressed
@@ -118,6 +164,7 @@ fn verify_file(
     let mut reader = match LogReader::open(&tool.disk, path, max_entry) {
         Ok(reader) => reader,
         Err(Error::Corrupt { offset, reason: description, .. }) => {
+            history.is_at_start = false;
             findings.add_problem(offset, description, history.last);
             return Ok(findings);
         }
@@ -128,6 +175,7 @@ fn verify_file(
             Ok(None) => break,
             Ok(Some(entry)) => findings.check_entry(&entry, history),
             Err(Error::Corrupt { offset, reason: description, .. }) => {
+                history.is_at_start = false;
                 findings.add_problem(offset, description, history.last.take());
                 // `take` resets the history, so that the transactions lost to this damage are not also reported as a
                 // gap.
@@ -157,18 +205,22 @@ impl LogFileReport {
         if let Err(Error::Corrupt { reason: description, .. }) = entry.decode() {
             self.add_problem(entry.offset, description, last);
         }
-        if let Some(before) = last {
-            if entry.zxid <= before {
+        let is_at_start = std::mem::take(&mut history.is_at_start);
+        let missing = || format!("transactions before {} are missing", entry.zxid);
+        match last {
+            Some(before) if entry.zxid <= before => {
                 self.add_problem(entry.offset, format!("transaction {} is out of order", entry.zxid), last);
-            } else if entry.zxid != before.next() && entry.zxid.epoch() == before.epoch() {
-                let description = format!("transactions before {} are missing", entry.zxid);
-                if history.snapshot.next() >= entry.zxid {
-                    self.notes.push(LogProblem { offset: entry.offset, description, after: last });
-                } else {
-                    self.add_problem(entry.offset, description, last);
-                }
             }
+            Some(before) if history.has_gap(before, entry.zxid) => {
+                let list = if history.is_needed_before(entry.zxid) { &mut self.problems } else { &mut self.notes };
+                list.push(LogProblem { offset: entry.offset, description: missing(), after: last });
+            }
+            None if is_at_start && history.snapshot.is_some() && history.is_needed_before(entry.zxid) => {
+                self.add_problem(entry.offset, missing(), history.snapshot);
+            }
+            _ => {}
         }
+        history.reached = history.reached.max(entry.zxid);
         self.txns += 1;
         self.first.get_or_insert(entry.zxid);
         self.last = Some(entry.zxid);
@@ -211,4 +263,79 @@ fn print(out: &mut dyn Write, name: &str, length: u64, findings: &LogFileReport,
         writeln!(out, "  ends with a torn write at byte {offset} ({description}); it was never acknowledged")?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+    use menagerie_core::storage::snapshot::SnapshotOptions;
+    use menagerie_core::storage::{DEFAULT_MAX_ENTRY_BYTES, MemDisk, StorageStartOptions};
+    use menagerie_core::wire::jute::Encode;
+    use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
+
+    use super::*;
+    use crate::offline::options::SizeLimits;
+
+    const DIR: &str = "/data";
+    /// The epoch and the first counter of each log file. A file holds two transactions.
+    const FILES: [(u32, u32); 6] = [(1, 1), (1, 3), (2, 1), (3, 1), (3, 3), (3, 5)];
+
+    fn log_path((epoch, counter): (u32, u32)) -> PathBuf {
+        Path::new(DIR).join(format!("log.{:x}", Zxid::new(epoch, counter).0))
+    }
+
+    /// Returns a data directory as a server leaves it, with an empty snapshot and the logs of [`FILES`].
+    fn data_directory() -> MemDisk {
+        let (memory, dir, tree) = (MemDisk::new(), Path::new(DIR), DataTree::new());
+        let disk: Arc<dyn Disk> = Arc::new(memory.clone());
+        disk.create_dir_all(dir).unwrap();
+        let mut options = StorageStartOptions::default();
+        options.store.log.pre_alloc_bytes = 0;
+        let mut store = storage::start(&disk, dir, dir, &options).unwrap().store;
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        snapshot::write(&memory, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+        for (epoch, first) in FILES {
+            for zxid in [first, first + 1].map(|counter| Zxid::new(epoch, counter)) {
+                let txn = Txn::Error { err: -4 };
+                let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+                store.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+            }
+            store.sync().unwrap();
+            store.roll().unwrap();
+        }
+        memory
+    }
+
+    fn verify(disk: MemDisk, argument: impl Into<PathBuf>) -> (bool, String) {
+        let (mut out, limits) = (Vec::new(), SizeLimits { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
+        let options = LogVerifyOptions { files: vec![argument.into()], snapshots: None, json: false, limits };
+        let progress = indicatif::ProgressBar::hidden();
+        let is_intact = run(&mut OfflineToolContext { disk: Arc::new(disk), progress, out: &mut out }, &options);
+        (is_intact.unwrap(), String::from_utf8(out).unwrap())
+    }
+
+    /// Regression test: a missing file was found only between two files of the same epoch.
+    #[test]
+    fn any_missing_log_file_is_reported() {
+        assert!(verify(data_directory(), DIR).0);
+        for file in FILES {
+            let disk = data_directory();
+            disk.remove(&log_path(file)).unwrap();
+            let (is_intact, output) = verify(disk, DIR);
+            assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
+        }
+    }
+
+    #[test]
+    fn acknowledged_record_that_is_cut_off_is_not_called_a_torn_write() {
+        let (disk, path) = (data_directory(), log_path(FILES[5]));
+        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
+        let (is_intact, output) = verify(disk, DIR);
+        let problem = "after 0x300000005: the log ends here, but the server had logged transactions up to 0x300000006";
+        assert!(!is_intact && output.contains(problem) && !output.contains("never acknowledged"), "{output}");
+    }
 }
