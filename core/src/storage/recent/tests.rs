@@ -258,8 +258,8 @@ fn damage_before_a_range_never_changes_its_entries() {
     let record_bytes = RECORD_HEADER_BYTES + entry(Zxid(1)).len() + 1;
     for record in 0..3 {
         let start = FILE_HEADER_BYTES + record * record_bytes;
-        for index in start..start + record_bytes {
-            read_with(index, !intact[index]);
+        for (index, byte) in (start..).zip(&intact[start..start + record_bytes]) {
+            read_with(index, !byte);
         }
         // Some of these lengths end exactly at a later record.
         for length in 0..=u8::MAX {
