@@ -102,6 +102,13 @@ fn verify_directory(
 ) -> OfflineToolResult {
     let mut history = LogScanState::read(tool.disk.as_ref(), options, &files[0])?;
     history.is_at_start = is_whole;
+    let mut files = files.to_vec();
+    if is_whole {
+        // A running server may have logged the durable zxids in a file that it created after the first listing.
+        let listed = storage::log_files(tool.disk.as_ref(), source::parent_dir(&files[0]))?;
+        let added: Vec<_> = listed.into_iter().map(|(_, path)| path).filter(|path| !files.contains(path)).collect();
+        files.extend(added);
+    }
     let mut is_intact = true;
     for (index, path) in files.iter().enumerate() {
         let is_last = index + 1 == files.len();
@@ -328,6 +335,15 @@ mod tests {
             let (is_intact, output) = verify(disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
         }
+    }
+
+    #[test]
+    fn file_created_after_the_first_listing_is_not_reported_as_missing() {
+        let (mut out, limits) = (Vec::new(), SizeLimits { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
+        let options = LogVerifyOptions { files: vec![DIR.into()], snapshots: None, json: false, limits };
+        let progress = indicatif::ProgressBar::hidden();
+        let mut tool = OfflineToolContext { disk: Arc::new(data_directory()), progress, out: &mut out };
+        assert!(verify_directory(&mut tool, &options, &FILES.map(log_path)[..5], true).unwrap());
     }
 
     #[test]
