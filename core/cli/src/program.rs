@@ -110,7 +110,7 @@ pub fn run() -> ExitCode {
     };
     let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
     if let Err(error) = logging::set_up(log_format, default_filter, audit) {
-        error!("{error}");
+        error!("cannot set up logging: {error}");
         return EXIT_CONFIGURATION.into();
     }
     let kerberos_setup = match (&command, &config) {
@@ -192,7 +192,7 @@ async fn serve(is_development: bool, config: ServerConfig) -> u8 {
 
 /// Logs a fatal server error and returns its exit code.
 fn log_fatal_error(error: &ServerError) -> u8 {
-    error!("{error}");
+    error!("server failed: {error}");
     error.exit_code()
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     config.validate()?;
     config.auth.x509 = config.tls.accepts_client_tls();
     for warning in &config.warnings {
-        tracing::warn!("{warning}");
+        tracing::warn!("configuration warning: {warning}");
     }
     // Bind the port before reading data, so that a second server started by mistake with the same configuration fails
     // here.

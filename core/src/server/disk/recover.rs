@@ -74,7 +74,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     if let Some(reason) = &loss {
         tracing::warn!(%reason, "this member may have lost data; it will not serve or vote until it has synced with a leader");
     } else if recovered.report.has_warnings() {
-        tracing::warn!("{}", recovered.report);
+        tracing::warn!("recovery finished with warnings: {}", recovered.report);
     } else {
         tracing::info!("{}", recovered.report);
     }
