@@ -1,4 +1,5 @@
-//! Runs the book's chapters as doc tests. Every Rust snippet is compiled and run against its own server.
+//! Runs the Rust snippets of the chapters listed below as doc tests, each against its own server. Snippets marked
+//! `no_run` are only compiled.
 //!
 //! This crate is not published, and it uses only the public API that is available to applications.
 

@@ -75,7 +75,8 @@ impl OneshotWatch {
         std::future::poll_fn(|context| self.poll_changed(context)).await
     }
 
-    /// Like [`OneshotWatch::changed`], but does not consume the watch. Do not poll again after it returns `Ready`.
+    /// Like [`OneshotWatch::changed`], but does not consume the watch. After the event, further polls return
+    /// [`EventKind::Closed`].
     pub fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<WatchedEvent> {
         self.registration.poll_next(context).map(|event| event.unwrap_or_else(|| self.registration.closed_event()))
     }

@@ -56,7 +56,7 @@ pub struct MemberReport {
     pub is_tracking: bool,
     /// The heaviest clients, identities and paths of the last five seconds. Updated once per second.
     pub short: HeavyHitters,
-    /// The same for the last five minutes.
+    /// The heaviest clients, identities and paths of the last five minutes.
     pub long: HeavyHitters,
     /// The latency from which a request is slow, in milliseconds. 0 if the slow-request log is off.
     pub slow_threshold_ms: u64,

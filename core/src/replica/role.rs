@@ -146,7 +146,7 @@ pub(super) struct LeaderState {
     pub(super) quota_warnings: QuotaWarningLimiter,
     /// Monotonic time, in milliseconds, until which warnings about rejected reconfigs are suppressed.
     pub(super) next_reconfig_warning_ms: u64,
-    /// The same for writes refused because of the data size limit.
+    /// Monotonic time, in milliseconds, until which warnings about the data size limit are suppressed.
     pub(super) next_data_limit_warning_ms: u64,
     /// Session revalidation replies waiting to be sent to learners.
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,

@@ -46,7 +46,7 @@ impl LoopEventSender {
     }
 }
 
-/// A request to the disk thread to close the current log file.
+/// A request to the disk thread to close the current log file, and optionally to start a snapshot.
 #[derive(Debug)]
 pub(crate) struct Checkpoint {
     /// Whether to start a snapshot as well.
@@ -72,7 +72,7 @@ pub(crate) enum LoopEvent {
     Reloaded { through: WriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
     /// Requests the session IDs, grouped by expiry time in monotonic milliseconds.
     GetSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
-    /// The same for this member's local sessions.
+    /// Requests the IDs of this member's local sessions, grouped by expiry time in monotonic milliseconds.
     GetLocalSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
     /// Requests learner statistics. The reply is `None` unless this member is the leader.
     GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),

@@ -28,7 +28,7 @@ const KIND_END: [u8; 4] = *b"zxid";
 /// Maximum number of bytes read, which is enough for a million epochs.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// The contents of the file.
+/// The contents of the watermark file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Watermarks {
     /// The accepted and the current epoch, or `None` if no ensemble member has used the directory.
@@ -98,7 +98,7 @@ pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Erro
     Ok(marks.ends)
 }
 
-/// Keeps the file up to date. Call its writing methods only when all noted transactions are durable.
+/// Keeps the watermark file up to date. Call its writing methods only when all noted transactions are durable.
 #[derive(Debug)]
 pub(super) struct WatermarkWriter {
     disk: Arc<dyn Disk>,

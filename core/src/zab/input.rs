@@ -47,8 +47,9 @@ pub enum ZabInput {
         /// The id of the server that is now connected.
         peer: ServerId,
     },
-    /// The election connection to `peer` closed or was refused. This is only an optimization: an election does not wait
-    /// for the vote of a server known to be unreachable.
+    /// The election connection to `peer` closed or was refused. This hint speeds up failover: a learner gives up sooner
+    /// on an unreachable leader, and elections do not wait for an unreachable peer's vote. Before the first leader is
+    /// established they still wait, because the peer may be starting.
     ElectionLinkDown {
         /// The id of the server that is unreachable.
         peer: ServerId,

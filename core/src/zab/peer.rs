@@ -73,7 +73,8 @@ pub struct ZabPeer {
     pub(super) superseded_ms: Option<u64>,
     /// The number of consecutive roles that ended before serving clients.
     failed_attempts: u32,
-    /// Whether this member stays out of elections because its disk is stalled and it could not persist an epoch.
+    /// Whether this member stays out of elections until its stalled disk recovers. It would be unable to persist a new
+    /// epoch.
     suspended: bool,
     elections_ended: u64,
 }

@@ -48,7 +48,8 @@ pub enum SimFault {
     SetVoteLoss(u8),
 }
 
-/// Draws a fault for a storm run, in which members restart constantly.
+/// Draws a fault for a storm run, in which members restart constantly. Returns the delay before the fault in
+/// milliseconds, and the fault.
 pub fn draw_storm_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     let one = rng.usize(..members);
     let fault = match rng.u8(..100) {

@@ -235,7 +235,8 @@ impl WaitQueueEntry {
         HeldResource::new(self.client, self.node, self.node_loss, cleanup, hold_options)
     }
 
-    /// Leaves the queue, and waits until the znode is deleted.
+    /// Leaves the queue and waits for the znode to be deleted. If no server responds for a whole session timeout,
+    /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
     /// Fails if the server rejects the delete. An ephemeral znode then remains until its session ends, and a durable

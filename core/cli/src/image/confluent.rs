@@ -49,8 +49,8 @@ const VALUES: &[(&str, &str)] = &[
     ("4LW_COMMANDS_WHITELIST", "4lw.commands.whitelist"),
 ];
 
-/// The same for `ZOOKEEPER_SSL_*` and `ssl.*`, and for `ZOOKEEPER_SSL_QUORUM_*` and `ssl.quorum.*`. `OCPS` is
-/// Confluent's spelling.
+/// The suffixes of the `ZOOKEEPER_SSL_*` and `ZOOKEEPER_SSL_QUORUM_*` variables, each with the suffix of its `ssl.*` or
+/// `ssl.quorum.*` key. `OCPS` is Confluent's spelling.
 const TLS_VALUES: &[(&str, &str)] = &[
     ("KEYSTORE_LOCATION", "keyStore.location"),
     ("KEYSTORE_PASSWORD", "keyStore.password"),

@@ -22,7 +22,8 @@ const CONF_DIR: &str = "ZOO_CONF_DIR";
 const CONFIG_FILE: &str = "zoo.cfg";
 /// The variables with JVM flags, in the order in which ZooKeeper's scripts pass them to the JVM.
 const FLAG_VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
-/// The same for Kafka's scripts, which Confluent's image runs. Outside the image they may be meant for a broker.
+/// The variables with JVM flags in Kafka's scripts, which Confluent's image runs. Outside the image they may be meant
+/// for a broker.
 const KAFKA_FLAG_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];
 
 /// Generates the configuration files from the environment and loads them. An existing `zoo.cfg` or `myid` is kept.

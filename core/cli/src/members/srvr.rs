@@ -16,7 +16,7 @@ pub(crate) struct SrvrSummary {
     pub(super) is_disk_full: bool,
 }
 
-/// The reason why a server is not serving.
+/// The reason why `srvr` returned no statistics: the server is not serving, or the query failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SrvrFailure {
     #[error("no answer: {0}; is it running?")]

@@ -15,8 +15,9 @@ use tokio::sync::oneshot;
 use super::close_delay::{CloseDelay, CloseDelays, MAX_CLOSE_DELAY};
 use crate::client::Error;
 
-/// How long a runtime that is shutting down waits for each of the two threads, in addition to [`MAX_CLOSE_DELAY`]. The
-/// session thread then only has to write close requests, and other tasks cannot block it.
+/// Time allowed beyond [`MAX_CLOSE_DELAY`] for each client thread (session and background) to exit when the
+/// application's runtime shuts down. It can be short: the session thread only has to write close requests, and other
+/// tasks cannot block it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The threads of each runtime that has clients.

@@ -159,7 +159,7 @@ pub struct ServerConfig {
     pub quorum: QuorumConfig,
     /// `ssl.*`, `ssl.quorum.*` and the keys that enable TLS on each port.
     pub tls: ServerTlsConfig,
-    /// `admin.*`, `metricsProvider.*`: the HTTP port.
+    /// `admin.*`, `metricsProvider.*`: the admin HTTP server and its optional separate metrics port.
     pub admin: AdminConfig,
     /// Warnings from parsing the configuration. The server logs them at startup.
     pub warnings: Vec<ConfigWarning>,

@@ -54,7 +54,7 @@ pub(crate) struct CompletedRequest {
     pub(crate) now_ms: u64,
 }
 
-/// The operation name shown before the first request and after a failed write.
+/// The operation name shown before the first request, after a failed write, and for operations without an abbreviation.
 pub(crate) const OP_NONE: &str = "NA";
 /// The operation name for session establishment, which has no client opcode.
 pub(crate) const OP_SESSION: &str = "SESS";

@@ -176,7 +176,8 @@ impl ConnectionHandle {
         self.outbox.push(outgoing);
     }
 
-    /// Returns whether the total queued output exceeds its limit, which lowers the per-connection limit.
+    /// Returns whether the output queued on all connections exceeds the server-wide limit. If so, reads are not
+    /// dispatched to the replica, and each connection's limit is lower.
     pub(crate) fn is_under_memory_pressure(&self) -> bool {
         self.total_queued.is_exceeded()
     }

@@ -56,7 +56,8 @@ pub(super) struct ReportExchangeState {
 struct ReportTables {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
-    /// The same, according to other members. Observers exchange no notifications with each other.
+    /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
+    /// observers do not send election notifications to each other.
     relayed: BTreeMap<ServerId, bool>,
     /// The requests that await a reply, by nonce.
     pending: BTreeMap<String, oneshot::Sender<Bytes>>,

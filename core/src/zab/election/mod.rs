@@ -402,7 +402,7 @@ impl FastLeaderElection {
         self.unreachable.contains(&peer)
     }
 
-    /// Marks the peer as unreachable, so that the election does not wait for its vote.
+    /// Marks the peer as unreachable. Except at startup, the election then does not wait for its vote.
     pub(super) fn link_down(&mut self, now_ms: u64, peer: ServerId) {
         self.monitor.on_link_down(peer);
         self.excluded.remove(&peer);

@@ -79,7 +79,9 @@ pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>
     })
 }
 
-/// Runs one client: a series of short-lived runtimes while faults are injected, then the final pass.
+/// Runs one client. While faults are injected, it repeatedly runs random scenarios on a new tokio runtime and session,
+/// and drops the runtime at a random time. It then uses each recipe once on a fresh session, to check that the recipe
+/// still works.
 fn run_client(
     config: &ClientProcessConfig,
     number: usize,

@@ -44,7 +44,7 @@ pub struct StormOptions {
     pub recipes: Option<String>,
 }
 
-/// Configures three members with short ticks and frequent cleanup of empty containers.
+/// Configures three members with a short `syncLimit`, TTL znodes, and frequent cleanup of empty containers.
 fn ensemble_builder(software: &ServerSoftware) -> TestResult<ProcessEnsembleBuilder> {
     let builder = ProcessEnsembleBuilder::three(software)?.set("syncLimit", "4").set("initLimit", "20");
     let builder = builder.set("znode.container.checkIntervalMs", "1000").set("extendedTypesEnabled", "true");

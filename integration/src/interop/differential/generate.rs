@@ -316,7 +316,7 @@ impl StepGenerator {
         }
     }
 
-    /// Returns the root of the episode or a path below it.
+    /// Returns the root znode of this episode (one generated script), or a path below it.
     fn episode_path(&mut self) -> ScriptArg {
         let path = self.pick(&PATHS);
         text(&format!("{}{path}", self.root))

@@ -262,7 +262,8 @@ async fn await_twice(actor: &RecipeActor, task: TaskHandle<Bytes>) -> ScenarioRe
     if is_recorded { tolerate(second).map(drop) } else { second }
 }
 
-/// Checks that an outcome is possible, and records a number that identifies it.
+/// Checks a task's outcome against its scripted behavior and the retry limit. Records the id of the execution that
+/// produced it (negative if there is none), so that the checker can detect a task with two outcomes.
 fn record_outcome(actor: &RecipeActor, task: &str, outcome: Result<CompletedTask<Bytes>, Error>) -> ScenarioResult {
     let position = task_number(task);
     let value = match outcome {

@@ -356,7 +356,8 @@ impl ServiceWorld {
     fn send_packet(&mut self, at: MemberIndex, link: LinkId, mut packet: ZabPacket) -> Result<(), SimViolation> {
         match &mut packet {
             ZabPacket::AckEpoch { current_epoch: Some(_), .. } => self.check_may_vote(at)?,
-            // The start of a future epoch also makes the leader send a snapshot, but does not look like a loss.
+            // Planted bug: hide the learner's data loss by replacing its negative zxid with one from a future epoch.
+            // The leader still sends a snapshot, but keeps counting the learner's earlier ACKs.
             ZabPacket::AckEpoch { zxid, .. } if zxid.0 < 0 && self.has_bug(ServiceBug::ForgottenAcksCounted) => {
                 *zxid = Zxid::new(1 << 20, 0);
             }

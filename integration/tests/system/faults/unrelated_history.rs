@@ -19,8 +19,8 @@ const ZNODES: usize = 50;
 /// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
 const BEYOND_DIFF_WINDOW: usize = 600;
 
-/// Regression test: the two new members elected a leader, and the old server silently deleted its log. Then follows the
-/// book's procedure for going from standalone to an ensemble.
+/// Regression test: the two new members elected a leader, and the old server silently deleted its log. The test also
+/// follows the book's procedure for going from standalone to an ensemble.
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_refuses_two_empty_members_until_they_have_its_data() -> TestResult {
     let mut ensemble = three()?.prepare()?;

@@ -43,10 +43,11 @@ pub enum CacheEvent<T> {
     },
     /// A znode was deleted, or is no longer readable. If it was recreated, an `Added` event follows.
     Removed(Arc<CachedNode<T>>),
-    /// The connection or the session was lost. The cache receives no updates until [`CacheEvent::Resynced`].
+    /// The connection or the session was lost, or the watch's event buffer overflowed. The cache receives no updates
+    /// until [`CacheEvent::Resynced`].
     Suspended,
-    /// A full read has completed: the initial one, or one after a reconnect or in a new session. Events for all changes
-    /// that it found precede this event.
+    /// A full read has completed. The cache does one at startup, after a reconnect, in a new session, and after its
+    /// watch's event buffer overflows. Events for all changes that the read found precede this event.
     Resynced,
 }
 

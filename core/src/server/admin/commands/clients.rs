@@ -62,7 +62,8 @@ pub(super) fn reset(context: &ServerContext) -> Value {
     json!({})
 }
 
-/// Lists session expiry times and ephemeral znodes. Only the leader tracks expiry times.
+/// Lists session expiry times and ephemeral znodes. A follower or observer lists expiry times only for its own local
+/// sessions, because the leader tracks the global ones.
 pub(super) fn dump(context: &ServerContext) -> AdminResult {
     let global = block_on(replica_query::query(context, LoopEvent::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
     let local =

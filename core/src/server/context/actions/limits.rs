@@ -15,7 +15,7 @@ use crate::wire::proto::RateLimit;
 
 /// The interval at which a member with active connections reads the limits from its tree, in milliseconds.
 pub(crate) const RELOAD_INTERVAL_MS: u64 = 250;
-/// An identity that has been idle may use the slots of this much past time at once, in milliseconds.
+/// The burst allowance: after being idle, an identity may send this many milliseconds' worth of requests at once.
 const BURST_MS: u64 = 100;
 const NANOS_PER_MS: u64 = 1_000_000;
 /// The number of low bits of [`RateLimitTable::state`] that hold the generation.

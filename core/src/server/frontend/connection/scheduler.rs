@@ -62,7 +62,8 @@ impl RequestScheduler {
         !matches!(self.wait, SchedulerWait::Nothing)
     }
 
-    /// Returns true if a request has waited long enough that the client could mistake the wait for a dead server.
+    /// Returns true if the scheduler has delayed a request for at least `STALL_MS`. The caller then answers pings ahead
+    /// of it, so that the client does not time out.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
         matches!(self.wait, SchedulerWait::Pause { .. } | SchedulerWait::Gate { .. })
             && now_ms >= self.since_ms + STALL_MS
