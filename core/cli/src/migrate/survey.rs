@@ -49,7 +49,7 @@ pub(super) struct LocalMemberInfo {
     pub(super) disk: DiskUsage,
 }
 
-/// The readability and space usage of a member's data directories.
+/// The unreadable files, the free space and the largest snapshot in a member's data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DiskUsage {
     /// Files and directories that this process cannot read, each with the error.
