@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
 use menagerie_core::replica::read::{self, ReadContext};
 use menagerie_core::replica::{
-    EventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, RequestRoute, SharedReplicaState,
-    Timestamp, route,
+    ClientEventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, RequestRoute,
+    SharedReplicaState, Timestamp, route,
 };
 use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslService, SaslUsers};
 use menagerie_core::server::ServerConfig;
@@ -131,7 +131,7 @@ pub(crate) fn requests(bytes: &[u8]) {
 
 struct NullSink;
 
-impl EventSink for NullSink {
+impl ClientEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}

@@ -7,7 +7,9 @@ use std::{ops::ControlFlow, process::ExitCode, sync::Arc, time::Duration};
 
 use axum::{BoxError, Router, extract::State, http::StatusCode, routing::get};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
-use menagerie_recipes::{Client, Election, NodeStatus, SharedValue, election::LeaderContext, shared::VersionedValue};
+use menagerie_recipes::{
+    Client, Election, PersistentNodeStatus, SharedValue, election::LeaderContext, shared::VersionedValue,
+};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
@@ -15,7 +17,7 @@ use tokio::sync::{oneshot, watch};
 struct App {
     client: Client,
     greeting: watch::Receiver<Arc<VersionedValue<String>>>,
-    registration: watch::Receiver<NodeStatus>,
+    registration: watch::Receiver<PersistentNodeStatus>,
 }
 
 #[tokio::main]
@@ -74,7 +76,8 @@ async fn ready(State(app): State<App>) -> StatusCode {
     // `has_changed` fails once the instance has unregistered, because that closes the channel.
     let is_ready = app.client.state().is_connected()
         && app.registration.has_changed().is_ok()
-        && matches!(*app.registration.borrow(), NodeStatus::Present { session } if session == app.client.session_id());
+        && matches!(*app.registration.borrow(), PersistentNodeStatus::Present { session }
+            if session == app.client.session_id());
     if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 

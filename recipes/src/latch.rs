@@ -31,7 +31,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::combined::CombinedRegister;
+use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
@@ -87,7 +87,7 @@ impl Latch {
     pub async fn count_down(&self) -> Result<u32, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let register =
-            CombinedRegister { client, path: self.path.clone(), without_receipts: false, parents: self.parents };
+            BatchingCasRegister { client, path: self.path.clone(), without_receipts: false, parents: self.parents };
         let decrement = |data: &Bytes| Some(encode(parse(data)?.checked_sub(1)?));
         let before = register.update(format!("count down {}", self.path), encode(self.count), decrement).await?;
         Ok(self.decode(&before)?.saturating_sub(1))

@@ -161,7 +161,7 @@ pub use menagerie_core::wire::path::PathError;
 pub use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, Stat, Zxid};
 pub use menagerie_core::{security, wire};
 pub use migration::Migration;
-pub use node_keeper::spec::{NodeStatus, OnConflict};
+pub use node_keeper::spec::{OnConflict, PersistentNodeStatus};
 pub use partition::Partition;
 pub use persistent_node::PersistentNode;
 pub use queue::Queue;

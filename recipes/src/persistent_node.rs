@@ -35,8 +35,8 @@ use tracing::debug;
 
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
-use crate::node_keeper::keeper::{KeepAliveGuard, NodeKeeper};
-use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
+use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -122,7 +122,7 @@ impl PersistentNode {
     /// Replaces the znode's data, and waits until this or newer data has been written.
     ///
     /// # Errors
-    /// - The error in [`NodeStatus::Ended`] if the znode is no longer maintained.
+    /// - The error in [`PersistentNodeStatus::Ended`] if the znode is no longer maintained.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety
@@ -132,7 +132,7 @@ impl PersistentNode {
     }
 
     /// Returns a receiver that reports whether the znode currently exists.
-    pub fn status(&self) -> watch::Receiver<NodeStatus> {
+    pub fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.node.status()
     }
 
@@ -141,7 +141,7 @@ impl PersistentNode {
     /// # Errors
     /// - [`Error::Client`] if the server rejects the delete, for example with `NOTEMPTY` if the znode has children.
     /// - [`Error::Timeout`] if the znode is not ephemeral and no server has responded for a session timeout.
-    /// - The error in [`NodeStatus::Ended`] if the znode was no longer maintained.
+    /// - The error in [`PersistentNodeStatus::Ended`] if the znode was no longer maintained.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.
@@ -247,7 +247,7 @@ async fn start_touching(
     client: &Client,
     child: String,
     ttl: Duration,
-    keep_parent: KeepAliveGuard,
+    keep_parent: NodeKeepAliveGuard,
 ) -> Result<oneshot::Sender<RemovedSignal>, Error> {
     let target = CleanupTarget::Unique(child.clone());
     let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
@@ -263,7 +263,7 @@ async fn keep_touching(
     ttl: Duration,
     cleanup: CleanupGuard,
     stop_rx: oneshot::Receiver<RemovedSignal>,
-    keep_parent: KeepAliveGuard,
+    keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {
         while !client.has_ended() {

@@ -55,7 +55,7 @@ use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, Callers};
+use crate::session::combiner::{self, CombinerCallers};
 
 /// The minimum interval between permits, which is the resolution of the stored timestamp.
 const MIN_INTERVAL: Duration = Duration::from_micros(1);
@@ -145,7 +145,13 @@ impl RateLimit {
     }
 
     /// Grants permits to `callers` in order. If there are too few, the other callers wait or are refused.
-    async fn serve(self, client: Client, callers: Callers<(), bool>, interval: Duration, may_wait: bool) -> Infallible {
+    async fn serve(
+        self,
+        client: Client,
+        callers: CombinerCallers<(), bool>,
+        interval: Duration,
+        may_wait: bool,
+    ) -> Infallible {
         loop {
             callers.oldest().await;
             let mut batch_end = callers.next_id();
@@ -178,7 +184,7 @@ impl RateLimit {
     async fn take_available(
         &self,
         client: &Client,
-        callers: &Callers<(), bool>,
+        callers: &CombinerCallers<(), bool>,
         interval: Duration,
         batch_end: &mut u64,
     ) -> Result<(usize, Duration), Error> {

@@ -13,7 +13,7 @@ use menagerie_recipes::discovery::{
     DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType, StickyPicker,
     WeightedPicker,
 };
-use menagerie_recipes::{Error, NodeStatus, OnConflict, with_client};
+use menagerie_recipes::{Error, OnConflict, PersistentNodeStatus, with_client};
 
 fn web(id: &str) -> ServiceInstance<u32> {
     ServiceInstance::new("web").id(id).address("10.0.0.7").port(80)
@@ -84,7 +84,7 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
     );
     assert_eq!(bytes, expected);
     assert!(
-        matches!(*registration.status().borrow(), NodeStatus::Present { session } if session == client.session_id())
+        matches!(*registration.status().borrow(), PersistentNodeStatus::Present { session } if session == client.session_id())
     );
 
     let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
@@ -200,7 +200,8 @@ async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
     assert_eq!(new.get_data(current.path()).await?.1.ephemeral_owner, new.session_id());
     // The replaced registration becomes `Absent` and does not try to take the id back.
     let mut status = former.status();
-    soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent))).await??;
+    soon("the old registration is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
+        .await??;
     drop(former);
     let waiting_registry = ServiceRegistry::at(&base).on(&old).on_conflict(OnConflict::Wait);
     let waiting = waiting_registry.register(web("1").payload(3));
@@ -230,8 +231,11 @@ async fn replaced_registration_does_not_recreate_its_znode() -> TestResult {
             soon("the instance is replaced", ServiceRegistry::at(&base).on(&new).register(web("1").payload(round)))
                 .await??;
         let mut status = former.status();
-        soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent)))
-            .await??;
+        soon(
+            "the old registration is absent",
+            status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)),
+        )
+        .await??;
         drop(former);
         old.sync("/").await?;
         assert_eq!(
@@ -261,8 +265,11 @@ async fn unregistering_a_replaced_permanent_instance_keeps_its_replacement() -> 
         let current = ServiceRegistry::at(&base).on(&other).register(web("1")).await?;
         if wait_until_absent {
             let mut status = former.status();
-            soon("the old registration is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent)))
-                .await??;
+            soon(
+                "the old registration is absent",
+                status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)),
+            )
+            .await??;
         }
         soon("the instance is unregistered", former.unregister()).await??;
         let stat = other.get_data(current.path()).await?.1;

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
-    start_with_proxy,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::codec::Json;
 use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
-use menagerie_recipes::{Error, Group, NodeStatus, OnConflict};
+use menagerie_recipes::{Error, Group, OnConflict, PersistentNodeStatus};
 
 /// Returns the id and payload of each member.
 fn payloads(members: &GroupWatcher) -> Vec<(String, String)> {
@@ -29,10 +29,11 @@ async fn wait_for_members(members: &GroupWatcher, wanted: &[(&str, &str)]) -> Te
 /// Waits until the member is present in a session other than `old`, and returns the new session id.
 async fn wait_for_new_session(member: &GroupMemberGuard, old: i64) -> TestResult<i64> {
     let mut status = member.status();
-    let is_new = |status: &NodeStatus| matches!(status, NodeStatus::Present { session } if *session != old);
+    let is_new =
+        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
     let status = soon("the member rejoins", status.wait_for(is_new)).await??.clone();
     match status {
-        NodeStatus::Present { session } => Ok(session),
+        PersistentNodeStatus::Present { session } => Ok(session),
         other => Err(format!("{other:?}").into()),
     }
 }
@@ -143,12 +144,14 @@ async fn replaced_member_does_not_take_its_name_back_until_it_is_free() -> TestR
     let replaced = Group::join(&path, "host-7").on(&first).payload("first").on_conflict(OnConflict::Replace).await?;
     let replacing = Group::join(&path, "host-7").on(&second).payload("second").on_conflict(OnConflict::Replace).await?;
     let mut status = replaced.status();
-    soon("the first member is absent", status.wait_for(|status| matches!(status, NodeStatus::Absent))).await??;
+    soon("the first member is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
+        .await??;
     first.sync(&path).await?;
     let (data, stat) = first.get_data(replaced.path()).await?;
     assert_eq!((&data[..], stat.ephemeral_owner), (&b"second"[..], second.session_id()));
     replacing.leave().await?;
-    soon("the first member rejoins", status.wait_for(|status| matches!(status, NodeStatus::Present { .. }))).await??;
+    soon("the first member rejoins", status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. })))
+        .await??;
     Ok(())
 }
 
@@ -159,7 +162,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollOutcome::Idle));
+    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollTimesOutcome::Idle));
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -269,7 +272,7 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;

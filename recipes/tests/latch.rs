@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client, start_with_proxy,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
+    start_with_proxy,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
@@ -68,7 +69,10 @@ async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestRe
     soon("the waiter is released", waiting).await???;
 
     let next = Latch::at(service.path("next"), 1).on(&other);
-    assert!(matches!(poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await, PollOutcome::Idle));
+    assert!(matches!(
+        poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await,
+        PollTimesOutcome::Idle
+    ));
     service.assert_no_watches().await?;
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, UnavailableReason};
+use menagerie_core::client::{Client, ClientUnavailableReason};
 use menagerie_core::embedded::Server;
 use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue};
 
@@ -71,7 +71,8 @@ async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
     drop((held, leadership));
 
     let refused = Lock::acquire("/lock").on(&client).timeout(Duration::from_millis(10)).await;
-    let Err(error @ Error::Timeout { unavailable_reason: Some(UnavailableReason::NoServer { .. }), .. }) = refused
+    let Err(error @ Error::Timeout { unavailable_reason: Some(ClientUnavailableReason::NoServer { .. }), .. }) =
+        refused
     else {
         return Err(format!("{refused:?}").into());
     };

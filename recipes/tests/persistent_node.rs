@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{NodeStatus, OnConflict, PersistentNode};
+use menagerie_recipes::{OnConflict, PersistentNode, PersistentNodeStatus};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
@@ -93,7 +93,8 @@ async fn scenario_07_znode_is_recreated_after_session_expiry() -> TestResult {
     let old = client.session_id();
     service.expire(&client).await?;
     let mut status = node.status();
-    let is_new = |status: &NodeStatus| matches!(status, NodeStatus::Present { session } if *session != old);
+    let is_new =
+        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
     soon("the znode is recreated", status.wait_for(is_new)).await??;
     other.sync(node.path()).await?;
     let (found, stat) = other.get_data(node.path()).await?;
@@ -136,7 +137,8 @@ async fn frequent_sets_do_not_prevent_recreation_after_expiry() -> TestResult {
             tokio::task::yield_now().await;
         }
     };
-    let is_new = |status: &NodeStatus| matches!(status, NodeStatus::Present { session } if *session != old);
+    let is_new =
+        |status: &PersistentNodeStatus| matches!(status, PersistentNodeStatus::Present { session } if *session != old);
     tokio::select! {
         () = set => {}
         back = soon("the znode is recreated", status.wait_for(is_new)) => drop(back??),

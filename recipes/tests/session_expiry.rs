@@ -20,8 +20,8 @@ use menagerie_recipes::topic::StartPosition;
 use menagerie_recipes::two_phase::TwoPhaseVote;
 use menagerie_recipes::{
     Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, HeldResource, Latch, Lock, LossPolicy,
-    LossReason, Migration, NodeStatus, Partition, PersistentNode, Queue, RateLimit, RwLock, Schema, Semaphore,
-    Sequence, SharedValue, Topic, TwoPhaseTxn, TxnRunner, init,
+    LossReason, Migration, Partition, PersistentNode, PersistentNodeStatus, Queue, RateLimit, RwLock, Schema,
+    Semaphore, Sequence, SharedValue, Topic, TwoPhaseTxn, TxnRunner, init,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -128,9 +128,11 @@ impl Fixture {
     }
 
     /// Waits until a maintained znode exists in the client's current session.
-    async fn wait_until_present(&self, mut status: watch::Receiver<NodeStatus>) -> TestResult {
+    async fn wait_until_present(&self, mut status: watch::Receiver<PersistentNodeStatus>) -> TestResult {
         let id = || self.client.session_id();
-        status.wait_for(|status| matches!(status, NodeStatus::Present { session } if *session == id())).await?;
+        status
+            .wait_for(|status| matches!(status, PersistentNodeStatus::Present { session } if *session == id()))
+            .await?;
         Ok(())
     }
 
@@ -291,7 +293,7 @@ async fn group(f: &Fixture) -> TestResult {
     f.wait_until_present(member.status()).await?;
     members.watch().wait_for(|all| all.iter().any(|one| one.session == f.client.session_id())).await?;
     f.close().await?;
-    member.status().wait_for(|status| matches!(status, NodeStatus::Ended(_))).await?;
+    member.status().wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await?;
     Ok(())
 }
 
@@ -541,6 +543,6 @@ async fn bound_client(f: &Fixture) -> TestResult {
     let wait = async { Ok(lock.acquire().await) };
     assert!(matches!(f.expire_during(wait, ("/lock", 2), async || Ok(())).await?, Err(Error::SessionExpired)));
     assert!(matches!(Counter::at("/count").on(&session).add(1).await, Err(Error::SessionExpired)));
-    member.status().wait_for(|status| matches!(status, NodeStatus::Ended(Error::SessionExpired))).await?;
+    member.status().wait_for(|status| matches!(status, PersistentNodeStatus::Ended(Error::SessionExpired))).await?;
     f.close().await
 }

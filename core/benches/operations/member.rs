@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::replica::{
-    ConnId, EventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState,
+    ClientEventSink, ConnId, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState,
     Timestamp,
 };
 use menagerie_core::wire::jute::Encode;
@@ -18,10 +18,10 @@ use crate::zab_network::TestNetwork;
 
 const NOW: Timestamp = Timestamp { monotonic_ms: 0, wall_ms: 1 };
 
-/// An `EventSink` that discards all replies and watch events.
+/// A `ClientEventSink` that discards all replies and watch events.
 struct NullSink;
 
-impl EventSink for NullSink {
+impl ClientEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         black_box(frame);
     }

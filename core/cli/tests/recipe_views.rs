@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{LoginOptions, OutputMode, Shell, ShellOptions};
+use menagerie::shell::{LoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::CreateMode;
@@ -32,7 +32,7 @@ impl ShellFixture {
             json: false,
             command: Vec::new(),
         };
-        let shell = Shell::open(options, Arc::new(|_| {}), OutputMode::Raw).unwrap();
+        let shell = Shell::open(options, Arc::new(|_| {}), ShellOutputDestination::Raw).unwrap();
         ShellFixture { server, client, shell }
     }
 

@@ -54,14 +54,14 @@ pub(super) struct CallMeta {
     /// Whether the chroot of the connect string exists, for explaining NONODE errors. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
     /// The operations that were sent, if the call is a multi.
-    pub(super) multi_ops: Option<Box<SentOperations>>,
+    pub(super) multi_ops: Option<Box<SentMultiOps>>,
     /// Cancellation flag of a create, set by `Call::withdraw`.
     pub(super) withdrawn: Option<Arc<AtomicBool>>,
 }
 
 /// The operations of a multi as they were sent.
 #[derive(Debug, Default)]
-pub(super) struct SentOperations {
+pub(super) struct SentMultiOps {
     /// Opcode and server path of each operation, for error messages.
     pub(super) operations: Vec<(OpCode, String)>,
     /// Indices of the operations that the client added itself and hides from the caller.
@@ -113,7 +113,7 @@ impl<T> Call<T> {
     }
 
     /// Attaches the operations of the multi that this call sends.
-    pub(super) fn with_operations(mut self, sent: SentOperations) -> Self {
+    pub(super) fn with_operations(mut self, sent: SentMultiOps) -> Self {
         if let CallState::Waiting(meta, _) = &mut self.state {
             meta.multi_ops = Some(Box::new(sent));
         }

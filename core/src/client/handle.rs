@@ -10,14 +10,16 @@ use super::chroot::Chroot;
 use super::error::ErrorCause;
 use super::net::connect_string;
 use super::net::connector::ServerConnector;
-use super::session::request::{QueuedRequest, SessionCommand, SpecialRequestKind, WatchId, WatchKind, WatchRequest};
-use super::task::chain::SessionChain;
+use super::session::request::{
+    QueuedRequest, SessionCommand, SessionControlRequestKind, WatchId, WatchKind, WatchRequest,
+};
+use super::task::chain::ClientSessionChain;
 use super::task::chroot_state::ChrootStatus;
-use super::task::close_delay::CloseDelay;
+use super::task::close_delay::ClientCloseDelayGuard;
 use super::task::completion::CallCompletion;
 use super::task::event_queue::WatchEventQueue;
 use super::task::executor::SessionExecutor;
-use super::task::extensions::Extensions;
+use super::task::extensions::ClientExtensionMap;
 use super::task::shared::SharedSessionState;
 use super::task::trace::RequestTrace;
 use super::watch::WatchRegistration;
@@ -54,13 +56,13 @@ pub struct Client {
 /// State shared by all handles of a client. Dropping it closes the client.
 #[derive(Debug)]
 pub(super) struct ClientInner {
-    pub(super) chain: Arc<SessionChain>,
+    pub(super) chain: Arc<ClientSessionChain>,
     pub(super) defaults: RequestDefaults,
     pub(super) connector: ServerConnector,
     /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
     executor: SessionExecutor,
-    extensions: Extensions,
+    extensions: ClientExtensionMap,
     watch_serial: AtomicU64,
 }
 
@@ -76,7 +78,7 @@ pub(super) struct RequestDefaults {
 
 impl Client {
     pub(super) fn new(
-        chain: Arc<SessionChain>,
+        chain: Arc<ClientSessionChain>,
         chroot: Chroot,
         defaults: RequestDefaults,
         executor: SessionExecutor,
@@ -88,7 +90,7 @@ impl Client {
             connector,
             chroot_status: chroot.path().map(|path| Arc::new(ChrootStatus::new(path.to_owned()))),
             executor,
-            extensions: Extensions::default(),
+            extensions: ClientExtensionMap::default(),
             watch_serial: AtomicU64::new(0),
         };
         Client { inner: Arc::new(inner), bound: None, chroot }
@@ -271,7 +273,7 @@ impl Client {
     ///
     /// Hold the guard in [spawned](Client::spawn) work that deletes persistent znodes. It delays [`Client::close`], and
     /// also the shutdown of the runtime that created the client if the client has a dedicated thread.
-    pub fn delay_close(&self) -> CloseDelay {
+    pub fn delay_close(&self) -> ClientCloseDelayGuard {
         self.inner.executor.delay_close()
     }
 
@@ -379,7 +381,7 @@ impl Client {
 pub(super) struct OutgoingRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,
-    pub(super) special: Option<SpecialRequestKind>,
+    pub(super) special: Option<SessionControlRequestKind>,
     /// The path as the application passed it.
     pub(super) path: &'a str,
     pub(super) record: R,

@@ -61,7 +61,7 @@ pub use call::Call;
 pub use created::CreatedNode;
 pub use error::Error;
 pub use error::connect_failure::{ConnectFailure, HostFailure};
-pub use error::unavailable::{UnavailableReason, WaitLabelGuard};
+pub use error::unavailable::{AwaitedResourceGuard, ClientUnavailableReason};
 pub use event::{EventKind, WatchedEvent};
 pub use handle::{Client, WeakClient};
 pub use net::connector::{Connect, ConnectFuture, Duplex};
@@ -73,7 +73,7 @@ pub use ops::subtree::ChildStream;
 pub use ops::walk::{TreeWalk, VisitedNode};
 pub use state::{SessionCredentials, State, StateWatch};
 pub use status::SessionStatus;
-pub use task::close_delay::CloseDelay;
+pub use task::close_delay::ClientCloseDelayGuard;
 pub use watch::{OneshotWatch, PersistentWatch};
 
 pub use crate::wire::AddWatchMode;

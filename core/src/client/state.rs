@@ -69,7 +69,7 @@ impl State {
 /// ```
 #[derive(Debug, Clone)]
 pub struct StateWatch {
-    receiver: watch::Receiver<PublishedState>,
+    receiver: watch::Receiver<PublishedSessionState>,
     /// The `changes` count of the last state that this subscription has returned.
     changes: u64,
     /// The number of renewals that this subscription has returned or skipped.
@@ -141,20 +141,24 @@ impl StateWatch {
 
 /// Publishes states to any number of [`StateWatch`] subscriptions.
 #[derive(Debug)]
-pub(crate) struct StateSender(watch::Sender<PublishedState>);
+pub(crate) struct SessionStateSender(watch::Sender<PublishedSessionState>);
 
 /// The latest state, and counters that let a slow reader catch up in constant memory.
 #[derive(Debug, Clone, Copy)]
-struct PublishedState {
+struct PublishedSessionState {
     /// If the session is over in this state, no other state follows. A renewed expiry only counts in `renewals`.
     state: State,
     changes: u64,
     renewals: u64,
 }
 
-impl StateSender {
+impl SessionStateSender {
     pub(crate) fn new() -> Self {
-        StateSender(watch::Sender::new(PublishedState { state: State::Connecting, changes: 0, renewals: 0 }))
+        SessionStateSender(watch::Sender::new(PublishedSessionState {
+            state: State::Connecting,
+            changes: 0,
+            renewals: 0,
+        }))
     }
 
     pub(crate) fn get(&self) -> State {
@@ -162,19 +166,19 @@ impl StateSender {
     }
 
     pub(crate) fn set(&self, state: State) {
-        self.0.send_modify(|latest| *latest = PublishedState { state, changes: latest.changes + 1, ..*latest });
+        self.0.send_modify(|latest| *latest = PublishedSessionState { state, changes: latest.changes + 1, ..*latest });
     }
 
     /// Publishes that the session has expired and a new one is connecting.
     pub(crate) fn report_renewal(&self) {
-        self.0.send_modify(|PublishedState { state, changes, renewals }| {
+        self.0.send_modify(|PublishedSessionState { state, changes, renewals }| {
             (*state, *changes, *renewals) = (State::Connecting, *changes + 1, *renewals + 1);
         });
     }
 
     pub(crate) fn subscribe(&self) -> StateWatch {
         let receiver = self.0.subscribe();
-        let PublishedState { changes, renewals, .. } = *receiver.borrow();
+        let PublishedSessionState { changes, renewals, .. } = *receiver.borrow();
         StateWatch { receiver, changes, renewals }
     }
 }
@@ -205,7 +209,7 @@ mod tests {
 
     #[tokio::test]
     async fn subscription_ends_after_the_last_state() {
-        let sender = StateSender::new();
+        let sender = SessionStateSender::new();
         let mut states = sender.subscribe();
         sender.set(State::Connected);
         assert_eq!(states.next().await, Some(State::Connected));
@@ -216,7 +220,7 @@ mod tests {
 
     #[tokio::test]
     async fn slow_reader_receives_every_expiry_and_then_the_new_session() {
-        let sender = StateSender::new();
+        let sender = SessionStateSender::new();
         let (mut states, mut waiter) = (sender.subscribe(), sender.subscribe());
         for _ in 0..3 {
             sender.report_renewal();

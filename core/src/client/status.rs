@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::task::published::PublishedStatus;
-use super::{Client, ConnectFailure, HostFailure, State, UnavailableReason, WaitLabelGuard};
+use super::task::published::SessionTaskStatus;
+use super::{AwaitedResourceGuard, Client, ClientUnavailableReason, ConnectFailure, HostFailure, State};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
@@ -44,7 +44,7 @@ impl Client {
     ///
     /// Calls that the task has not received yet are not counted.
     pub fn status(&self) -> SessionStatus {
-        let PublishedStatus { session, server, .. } = self.shared().published();
+        let SessionTaskStatus { session, server, .. } = self.shared().published();
         let state = self.state();
         SessionStatus {
             state,
@@ -80,11 +80,11 @@ impl Client {
     /// }
     /// # Ok(()) }
     /// ```
-    pub fn unavailable_reason(&self) -> Option<UnavailableReason> {
+    pub fn unavailable_reason(&self) -> Option<ClientUnavailableReason> {
         let (state, shared) = (self.state(), self.shared());
         let published = shared.published();
         match state {
-            State::Expired => Some(UnavailableReason::Expired { is_early: published.session.expired_early }),
+            State::Expired => Some(ClientUnavailableReason::Expired { is_early: published.session.expired_early }),
             state if state.is_session_over() => None,
             state if state.is_connected() => self
                 .inner
@@ -94,29 +94,29 @@ impl Client {
                 .map(|chroot| chroot.unavailable_reason()),
             _ => {
                 let hosts = shared.failures.borrow().clone();
-                Some(UnavailableReason::NoServer { since: published.disconnected_since, hosts })
+                Some(ClientUnavailableReason::NoServer { since: published.disconnected_since, hosts })
             }
         }
     }
 
-    /// Records a resource that the application is waiting for, until the [`WaitLabelGuard`] is dropped.
+    /// Records a resource that the application is waiting for, until the [`AwaitedResourceGuard`] is dropped.
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
-    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabelGuard {
-        WaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
+    pub fn label_wait(&self, label: impl Into<String>) -> AwaitedResourceGuard {
+        AwaitedResourceGuard::register(&self.inner.chain.wait_labels, label.into())
     }
 }
 
 impl Client {
     /// Waits until the latest attempt at every host was refused or failed to resolve.
     #[doc(hidden)]
-    pub async fn all_hosts_refused(&self) -> UnavailableReason {
+    pub async fn all_hosts_refused(&self) -> ClientUnavailableReason {
         let hosts: BTreeSet<String> = self.inner.chain.hosts().iter().map(ToString::to_string).collect();
         let shared = self.shared();
         let mut failures = shared.failures.subscribe();
         let result = failures.wait_for(|known| known.len() >= hosts.len() && known.iter().all(is_refusal)).await;
         match result.map(|hosts| hosts.clone()) {
-            Ok(hosts) => UnavailableReason::NoServer { since: shared.published().disconnected_since, hosts },
+            Ok(hosts) => ClientUnavailableReason::NoServer { since: shared.published().disconnected_since, hosts },
             // Unreachable, because `shared` holds the sender.
             Err(_) => std::future::pending().await,
         }

@@ -49,7 +49,7 @@ struct EmbeddedMember {
     /// The proxy that this member's clients connect to.
     proxy: PartitionProxy,
     server: Option<server::Server>,
-    pause_guard: Option<server::PauseGuard>,
+    pause_guard: Option<server::EventLoopPauseGuard>,
 }
 
 /// Builder for an embedded ensemble.

@@ -23,7 +23,7 @@ use async_task::Task;
 use tokio::runtime::EnterGuard;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use run_queue::TaskClass;
+pub(crate) use run_queue::ExecutorTaskClass;
 use worker::WorkerPool;
 
 /// The owner of an executor's threads. After it is dropped, they exit once every task has finished.
@@ -70,13 +70,13 @@ impl Drop for Executor {
             tasks.wait().await;
             pool.stop();
         };
-        self.spawner.spawn_untracked(TaskClass::Batch, stop_when_done).detach();
+        self.spawner.spawn_untracked(ExecutorTaskClass::Batch, stop_when_done).detach();
     }
 }
 
 impl TaskSpawner {
     /// Runs `future` to completion in the background. A panic ends only that task.
-    pub(crate) fn spawn(&self, class: TaskClass, future: impl Future<Output: Send + 'static> + Send + 'static) {
+    pub(crate) fn spawn(&self, class: ExecutorTaskClass, future: impl Future<Output: Send + 'static> + Send + 'static) {
         self.spawn_untracked(class, self.tasks.track_future(future)).detach();
     }
 
@@ -86,7 +86,7 @@ impl TaskSpawner {
     /// Dropping the returned future cancels `future`.
     pub(crate) fn run<T: Send + 'static>(
         &self,
-        class: TaskClass,
+        class: ExecutorTaskClass,
         future: impl Future<Output = T> + Send + 'static,
     ) -> impl Future<Output = T> {
         self.spawn_untracked(class, self.tasks.track_future(future))
@@ -109,7 +109,7 @@ impl TaskSpawner {
 
     fn spawn_untracked<T: Send + 'static>(
         &self,
-        class: TaskClass,
+        class: ExecutorTaskClass,
         future: impl Future<Output = T> + Send + 'static,
     ) -> Task<T> {
         let pool = Arc::clone(&self.pool);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The longest that a [`TaskClass::Batch`] task waits for the other classes.
+/// The longest that an [`ExecutorTaskClass::Batch`] task waits for the other classes.
 const MAX_BATCH_DELAY: Duration = Duration::from_micros(200);
 /// The period over which CPU time is accounted.
 const WINDOW: Duration = Duration::from_millis(10);
@@ -18,7 +18,7 @@ const TARGET_UTILIZATION: f64 = 0.75;
 
 /// The scheduling class of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TaskClass {
+pub(crate) enum ExecutorTaskClass {
     /// A connection to another member. Runs before any client task.
     Consensus,
     /// A client connection. These run in the order in which they were woken.
@@ -35,7 +35,7 @@ pub(super) struct RunQueue<T> {
     consensus: VecDeque<T>,
     clients: VecDeque<T>,
     /// Each task with the time at which it was woken.
-    batches: VecDeque<(T, TaskClass, Instant)>,
+    batches: VecDeque<(T, ExecutorTaskClass, Instant)>,
     running_clients: usize,
     max_client_threads: usize,
     /// The number of threads that the tasks of the last window needed.
@@ -64,19 +64,19 @@ impl<T> RunQueue<T> {
     }
 
     /// Queues a task. `now` is called only if the class needs the time.
-    pub(super) fn push(&mut self, class: TaskClass, task: T, now: impl FnOnce() -> Instant) {
+    pub(super) fn push(&mut self, class: ExecutorTaskClass, task: T, now: impl FnOnce() -> Instant) {
         match class {
-            TaskClass::Consensus => self.consensus.push_back(task),
-            TaskClass::Client => self.clients.push_back(task),
-            TaskClass::Batch | TaskClass::Log => self.batches.push_back((task, class, now())),
+            ExecutorTaskClass::Consensus => self.consensus.push_back(task),
+            ExecutorTaskClass::Client => self.clients.push_back(task),
+            ExecutorTaskClass::Batch | ExecutorTaskClass::Log => self.batches.push_back((task, class, now())),
         }
     }
 
     /// Returns the class of the task that should run next, if any task may run.
-    pub(super) fn next_class(&self, now: Instant) -> Option<TaskClass> {
+    pub(super) fn next_class(&self, now: Instant) -> Option<ExecutorTaskClass> {
         let has_client = self.has_runnable_client();
         if has_client && self.running_clients == 0 && self.consensus_time + self.batch_time >= PRIORITY_QUOTA {
-            return Some(TaskClass::Client);
+            return Some(ExecutorTaskClass::Client);
         }
         if let Some((_, class, woken)) = self.batches.front()
             && now >= *woken + MAX_BATCH_DELAY
@@ -84,36 +84,36 @@ impl<T> RunQueue<T> {
             return Some(*class);
         }
         if !self.consensus.is_empty() && (self.consensus_time < CONSENSUS_QUOTA || !has_client) {
-            Some(TaskClass::Consensus)
+            Some(ExecutorTaskClass::Consensus)
         } else if has_client {
-            Some(TaskClass::Client)
+            Some(ExecutorTaskClass::Client)
         } else {
             self.batches.front().map(|(_, class, _)| *class)
         }
     }
 
     /// Takes the oldest task of `class`. Call [`RunQueue::finish`] after running it.
-    pub(super) fn pop(&mut self, class: TaskClass) -> Option<T> {
+    pub(super) fn pop(&mut self, class: ExecutorTaskClass) -> Option<T> {
         match class {
-            TaskClass::Consensus => self.consensus.pop_front(),
-            TaskClass::Client => self.clients.pop_front().inspect(|_| self.running_clients += 1),
-            TaskClass::Batch | TaskClass::Log => self.batches.pop_front().map(|(task, ..)| task),
+            ExecutorTaskClass::Consensus => self.consensus.pop_front(),
+            ExecutorTaskClass::Client => self.clients.pop_front().inspect(|_| self.running_clients += 1),
+            ExecutorTaskClass::Batch | ExecutorTaskClass::Log => self.batches.pop_front().map(|(task, ..)| task),
         }
     }
 
     /// Accounts for a task of `class` that ran from `started` until `now`.
-    pub(super) fn finish(&mut self, class: TaskClass, started: Instant, now: Instant) {
+    pub(super) fn finish(&mut self, class: ExecutorTaskClass, started: Instant, now: Instant) {
         match class {
-            TaskClass::Consensus => self.consensus_time += now - started,
-            TaskClass::Client => {
+            ExecutorTaskClass::Consensus => self.consensus_time += now - started,
+            ExecutorTaskClass::Client => {
                 self.running_clients -= 1;
                 self.busy_time += now - started;
             }
-            TaskClass::Batch => {
+            ExecutorTaskClass::Batch => {
                 self.batch_time += now - started;
                 self.busy_time += now - started;
             }
-            TaskClass::Log => {}
+            ExecutorTaskClass::Log => {}
         }
         let elapsed = now.saturating_duration_since(self.window_start);
         if elapsed >= WINDOW {
@@ -131,8 +131,8 @@ impl<T> RunQueue<T> {
 
     /// Returns true if waking a thread beyond the `awake` ones pays off, when a task of `class` is about to run. During
     /// a batch task, the other thread can read the next requests.
-    pub(super) fn wants_another_thread(&self, awake: usize, class: TaskClass) -> bool {
-        awake < self.wanted_threads && (self.has_runnable_client() || class == TaskClass::Batch)
+    pub(super) fn wants_another_thread(&self, awake: usize, class: ExecutorTaskClass) -> bool {
+        awake < self.wanted_threads && (self.has_runnable_client() || class == ExecutorTaskClass::Batch)
     }
 
     /// Returns true if client tasks are waiting to run, or need more than one thread.

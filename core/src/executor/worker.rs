@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use async_task::Runnable;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::run_queue::{RunQueue, TaskClass};
+use super::run_queue::{ExecutorTaskClass, RunQueue};
 
 /// The time after which a thread that is still in one task counts as blocked.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2);
@@ -125,7 +125,7 @@ impl WorkerPool {
     }
 
     /// Queues a task that has been woken. After [`WorkerPool::stop`], drops it.
-    pub(super) fn schedule(&self, class: TaskClass, task: Runnable) {
+    pub(super) fn schedule(&self, class: ExecutorTaskClass, task: Runnable) {
         let mut state = self.lock();
         if state.is_stopped {
             // Dropping a task may wake others, which needs the lock.
@@ -194,7 +194,8 @@ impl WorkerPool {
         while !state.is_stopped {
             state.last_dispatch = now;
             let class = state.queue.next_class(now);
-            let poll_interval = if class == Some(TaskClass::Log) { LOG_POLL_INTERVAL } else { MAX_POLL_INTERVAL };
+            let poll_interval =
+                if class == Some(ExecutorTaskClass::Log) { LOG_POLL_INTERVAL } else { MAX_POLL_INTERVAL };
             let is_poll_due = class.is_none() || now >= state.last_poll + poll_interval;
             if let Some(driver) = state.driver.take_if(|_| is_poll_due) {
                 drop(state);
@@ -240,7 +241,7 @@ impl WorkerPool {
     }
 
     /// Prepares for running a task: resumes the watchdog, and wakes another thread if the load needs one.
-    fn wake_helpers(self: &Arc<Self>, state: &mut PoolState, class: TaskClass) {
+    fn wake_helpers(self: &Arc<Self>, state: &mut PoolState, class: ExecutorTaskClass) {
         if state.watchdog == WatchdogState::Suspended {
             state.watchdog = WatchdogState::Checking;
             self.watchdog_wanted.notify_all();

@@ -43,7 +43,7 @@ pub struct MemberObservation<'a> {
     /// The member's server id. `None` if it is standalone or its id is unknown.
     pub id: Option<i64>,
     /// The member's answer.
-    pub state: MemberState<'a>,
+    pub state: MemberQueryOutcome<'a>,
     /// Whether the member gives lost data, its own or another member's, or a conflicting history as the reason why it
     /// has no leader.
     pub reports_damage: bool,
@@ -51,7 +51,7 @@ pub struct MemberObservation<'a> {
 
 /// A member's answer to a query.
 #[derive(Debug, Clone, Copy)]
-pub enum MemberState<'a> {
+pub enum MemberQueryOutcome<'a> {
     /// The member sent a report.
     Reported(&'a MemberReport),
     /// The member is part of a quorum but sent no report, for example because it runs ZooKeeper.
@@ -65,7 +65,7 @@ pub enum MemberState<'a> {
 /// The type of a finding. The most urgent type is first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FindingKind {
+pub enum DiagnosticFindingKind {
     /// No member that answered has a leader.
     NoLeader,
     /// A member has paused writes for lack of space.
@@ -90,7 +90,7 @@ pub enum FindingKind {
     LowDiskSpace,
 }
 
-impl FindingKind {
+impl DiagnosticFindingKind {
     /// Returns a heading of a few words.
     pub fn title(self) -> &'static str {
         match self {
@@ -116,9 +116,9 @@ impl FindingKind {
 
 /// A problem, with its cause and a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct DiagnosticFinding {
     /// The rule that matched.
-    pub kind: FindingKind,
+    pub kind: DiagnosticFindingKind,
     /// One sentence that names the culprit.
     pub cause: String,
     /// The remedy. Commands are in backticks.
@@ -131,16 +131,16 @@ pub struct Finding {
     pub client: Option<ClientDetails>,
 }
 
-impl Finding {
-    fn new(kind: FindingKind, cause: String, next_step: impl Into<String>) -> Self {
-        Finding { kind, cause, next_step: next_step.into(), member: None, path: None, client: None }
+impl DiagnosticFinding {
+    fn new(kind: DiagnosticFindingKind, cause: String, next_step: impl Into<String>) -> Self {
+        DiagnosticFinding { kind, cause, next_step: next_step.into(), member: None, path: None, client: None }
     }
 }
 
 /// Returns the problems of the ensemble, most urgent first. The list is empty for a healthy ensemble.
-pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<Finding> {
+pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<DiagnosticFinding> {
     let reports = members.iter().filter_map(|member| match member.state {
-        MemberState::Reported(report) => Some(report),
+        MemberQueryOutcome::Reported(report) => Some(report),
         _ => None,
     });
     let reports: Vec<&MemberReport> = reports.collect();
@@ -148,13 +148,13 @@ pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<Finding> {
     findings.extend(reports.iter().filter_map(|report| slow_disk(report, &reports)));
     // A member that is down or has a slow disk also lags, and the cause has been named already.
     let lagging = lagging_members(&reports).filter(|lag| findings.iter().all(|found| found.member != lag.member));
-    let lagging: Vec<Finding> = lagging.collect();
+    let lagging: Vec<DiagnosticFinding> = lagging.collect();
     findings.extend(lagging);
     findings.extend(reports.iter().filter_map(|report| disk_space(report)));
     let paths = traffic_by_path(&reports);
     findings.extend(watch_storms(&reports, &paths));
     findings.extend(busy_clients(&reports, &paths));
-    if findings.iter().all(|finding| finding.kind > FindingKind::HighLatency) {
+    if findings.iter().all(|finding| finding.kind > DiagnosticFindingKind::HighLatency) {
         findings.extend(high_latency(&reports));
     }
     findings.extend(stuck_locks(&reports));
@@ -183,11 +183,11 @@ pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLock> {
     locks
 }
 
-fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) -> Vec<Finding> {
+fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
     let is_serving = |member: &MemberObservation<'_>| match member.state {
-        MemberState::Reported(report) => !matches!(report.role.as_str(), "looking" | "read-only"),
-        MemberState::Serving => true,
-        MemberState::NotServing | MemberState::Unreachable(_) => false,
+        MemberQueryOutcome::Reported(report) => !matches!(report.role.as_str(), "looking" | "read-only"),
+        MemberQueryOutcome::Serving => true,
+        MemberQueryOutcome::NotServing | MemberQueryOutcome::Unreachable(_) => false,
     };
     let has_leader = members.iter().any(is_serving);
     let (mut findings, mut answered) = (Vec::new(), 0);
@@ -195,11 +195,11 @@ fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) ->
         let name = member_name(member.id);
         let is_learner = reports.iter().flat_map(|report| &report.learners).any(|lag| Some(lag.id) == member.id);
         let (cause, next_step) = match member.state {
-            MemberState::Unreachable(reason) if is_learner => (
+            MemberQueryOutcome::Unreachable(reason) if is_learner => (
                 format!("{name} is connected to the leader but does not answer: {reason}."),
                 "Check its client address, any firewall, and whether its process is paused.",
             ),
-            MemberState::Unreachable(reason) => {
+            MemberQueryOutcome::Unreachable(reason) => {
                 (format!("{name} does not answer: {reason}."), "Check that it is running, then read its log.")
             }
             _ if has_leader => (
@@ -211,17 +211,20 @@ fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) ->
                 continue;
             }
         };
-        findings.push(Finding { member: member.id, ..Finding::new(FindingKind::MemberDown, cause, next_step) });
+        findings.push(DiagnosticFinding {
+            member: member.id,
+            ..DiagnosticFinding::new(DiagnosticFindingKind::MemberDown, cause, next_step)
+        });
     }
     if answered > 0 && members.iter().any(|member| member.reports_damage) {
-        findings.push(Finding::new(
-            FindingKind::NoLeader,
+        findings.push(DiagnosticFinding::new(
+            DiagnosticFindingKind::NoLeader,
             "No member has a leader, because some may have lost data or have a conflicting history.".to_owned(),
             "Run `menagerie status` for details, then see \"No safe quorum\" in the book. Do not wipe any member.",
         ));
     } else if answered > 0 {
-        findings.push(Finding::new(
-            FindingKind::NoLeader,
+        findings.push(DiagnosticFinding::new(
+            DiagnosticFindingKind::NoLeader,
             format!("No member has a leader, so writes are not served; {answered} of {} answered.", members.len()),
             "Start a majority of the members, and check that they can reach each other's election ports.",
         ));
@@ -229,7 +232,7 @@ fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) ->
     findings
 }
 
-fn slow_disk(report: &MemberReport, reports: &[&MemberReport]) -> Option<Finding> {
+fn slow_disk(report: &MemberReport, reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
     let (fsync, running_ms) = (report.load.fsync, report.disk.fsync_in_progress_ms);
     let others = reports.iter().filter(|other| other.id != report.id && other.load.fsync.count > 0);
     let fastest = others.min_by(|a, b| a.load.fsync.p50_ms.total_cmp(&b.load.fsync.p50_ms));
@@ -255,19 +258,25 @@ fn slow_disk(report: &MemberReport, reports: &[&MemberReport]) -> Option<Finding
         "leader" if stands_out => "Move the leader away with `moveleader`, then check the disk with `iostat -x 1`.",
         _ => "Check its disk with `iostat -x 1`, and give dataLogDir a device of its own.",
     };
-    Some(Finding { member: report.id, ..Finding::new(FindingKind::SlowDisk, cause, next_step) })
+    Some(DiagnosticFinding {
+        member: report.id,
+        ..DiagnosticFinding::new(DiagnosticFindingKind::SlowDisk, cause, next_step)
+    })
 }
 
-fn lagging_members<'a>(reports: &'a [&'a MemberReport]) -> impl Iterator<Item = Finding> + 'a {
+fn lagging_members<'a>(reports: &'a [&'a MemberReport]) -> impl Iterator<Item = DiagnosticFinding> + 'a {
     reports.iter().flat_map(|report| &report.learners).filter(|lag| lag.lag_ms >= STALL_MS).map(|lag| {
         let (id, behind) = (lag.id, milliseconds(lag.lag_ms as f64));
         let cause = format!("Member {id} is {behind} and {} behind the leader.", count(lag.lag_txns, "transaction"));
         let next_step = "Check its CPU and its network link to the leader. Its clients read stale data meanwhile.";
-        Finding { member: Some(id), ..Finding::new(FindingKind::LaggingMember, cause, next_step) }
+        DiagnosticFinding {
+            member: Some(id),
+            ..DiagnosticFinding::new(DiagnosticFindingKind::LaggingMember, cause, next_step)
+        }
     })
 }
 
-fn high_latency(reports: &[&MemberReport]) -> Option<Finding> {
+fn high_latency(reports: &[&MemberReport]) -> Option<DiagnosticFinding> {
     let busy = reports.iter().filter(|report| report.load.write_latency.count >= MIN_LATENCY_SAMPLES);
     let slowest = busy.max_by(|a, b| a.load.write_latency.p50_ms.total_cmp(&b.load.write_latency.p50_ms))?;
     let median_ms = slowest.load.write_latency.p50_ms;
@@ -277,22 +286,28 @@ fn high_latency(reports: &[&MemberReport]) -> Option<Finding> {
     let (name, median) = (member_name(slowest.id), milliseconds(median_ms));
     let cause = format!("{name} takes {median} per write, but no client, path or disk stands out.");
     let next_step = "Look at the stages of the slow requests, and check the members' CPU load and network.";
-    Some(Finding { member: slowest.id, ..Finding::new(FindingKind::HighLatency, cause, next_step) })
+    Some(DiagnosticFinding {
+        member: slowest.id,
+        ..DiagnosticFinding::new(DiagnosticFindingKind::HighLatency, cause, next_step)
+    })
 }
 
-fn disk_space(report: &MemberReport) -> Option<Finding> {
+fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
     let name = member_name(report.id);
     let (kind, cause) = if report.disk.is_full {
-        (FindingKind::DiskFull, format!("{name} has paused writes because its disk is almost full."))
+        (DiagnosticFindingKind::DiskFull, format!("{name} has paused writes because its disk is almost full."))
     } else {
         let (free, total) = (report.disk.free_bytes?, report.disk.total_bytes?);
         if free >= LOW_SPACE_BYTES.min(total / 100 * LOW_SPACE_PERCENT) {
             return None;
         }
-        (FindingKind::LowDiskSpace, format!("{name} has {} MiB of {} MiB free on its disk.", free >> 20, total >> 20))
+        (
+            DiagnosticFindingKind::LowDiskSpace,
+            format!("{name} has {} MiB of {} MiB free on its disk.", free >> 20, total >> 20),
+        )
     };
     let next_step = "Free some space or enlarge the volume, and check that autopurge.purgeInterval is set.";
-    Some(Finding { member: report.id, ..Finding::new(kind, cause, next_step) })
+    Some(DiagnosticFinding { member: report.id, ..DiagnosticFinding::new(kind, cause, next_step) })
 }
 
 /// The traffic of one path on all members.
@@ -326,7 +341,7 @@ fn writes_near(paths: &PathTrafficMap<'_>, znode: &str) -> f64 {
     near.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
 }
 
-fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Finding> {
+fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
     let mut busy: Vec<_> = paths.iter().filter(|(_, it)| it.rates.watch_events_per_s >= MIN_STORM_RATE).collect();
     busy.sort_by(|(_, a), (_, b)| b.rates.watch_events_per_s.total_cmp(&a.rates.watch_events_per_s));
     let storms = busy.into_iter().filter_map(|(&znode, traffic)| {
@@ -341,14 +356,14 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Fi
         let by = writer.as_ref().map(|writer| format!("; the writer is {}", describe(writer))).unwrap_or_default();
         let cause = format!("{znode} sends {events:.0} watch events/s{watchers}{by}.");
         let next_step = format!("Write the znode less often, or let fewer clients watch it.{}", limit(writer.as_ref()));
-        let finding = Finding::new(FindingKind::WatchStorm, cause, next_step);
-        Some(Finding { path: Some(znode.to_owned()), client: writer, ..finding })
+        let finding = DiagnosticFinding::new(DiagnosticFindingKind::WatchStorm, cause, next_step);
+        Some(DiagnosticFinding { path: Some(znode.to_owned()), client: writer, ..finding })
     });
     storms.take(MAX_PER_RULE).collect()
 }
 
 /// Reports the few clients that send far more requests than the rest. Many equally busy clients are normal load.
-fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Finding> {
+fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
     let total: f64 = reports.iter().map(|report| report.short.total.requests_per_s).sum();
     let mut clients: Vec<&ClientActivity> = reports.iter().flat_map(|report| &report.short.clients).collect();
     clients.sort_by(|a, b| b.rates.requests_per_s.total_cmp(&a.rates.requests_per_s));
@@ -361,16 +376,16 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Fi
         let load = format!("{requests:.0} {op}/s, {:.0}% of all requests", share * 100.0);
         let (kind, cause, advice) = if let Some(znode) = polled.filter(|_| share >= 0.1) {
             let cause = format!("{znode} is polled by {client}: {load}.");
-            (FindingKind::PollingClient, cause, "Make the client set a watch instead.")
+            (DiagnosticFindingKind::PollingClient, cause, "Make the client set a watch instead.")
         } else if outliers == 1 && requests >= MIN_HEAVY_RATE && share >= 0.5 {
             let under = activity.path.as_ref().map(|prefix| format!(" under {prefix}")).unwrap_or_default();
             let cause = format!("Most requests come from {client}{under}: {load}.");
-            (FindingKind::HeavyClient, cause, "Check whether this load is intended.")
+            (DiagnosticFindingKind::HeavyClient, cause, "Check whether this load is intended.")
         } else {
             return None;
         };
-        let finding = Finding::new(kind, cause, format!("{advice}{}", limit(Some(&activity.client))));
-        Some(Finding { path: activity.path.clone(), client: Some(activity.client.clone()), ..finding })
+        let finding = DiagnosticFinding::new(kind, cause, format!("{advice}{}", limit(Some(&activity.client))));
+        Some(DiagnosticFinding { path: activity.path.clone(), client: Some(activity.client.clone()), ..finding })
     });
     findings.collect()
 }
@@ -383,7 +398,7 @@ fn is_polling(activity: &ClientActivity, znode: &str, paths: &PathTrafficMap<'_>
         && paths.get(znode).is_some_and(|traffic| traffic.own_requests_per_s >= reads / 2.0)
 }
 
-fn stuck_locks(reports: &[&MemberReport]) -> Vec<Finding> {
+fn stuck_locks(reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
     let findings = merge_locks(reports).into_iter().take(MAX_PER_RULE).map(|lock| {
         let holder = lock.holder;
         let (held, waiters) = (duration(lock.held_ms as i64), count(lock.waiters, "waiter"));
@@ -392,8 +407,8 @@ fn stuck_locks(reports: &[&MemberReport]) -> Vec<Finding> {
         let next_step = format!(
             "If the holder hangs, stop its process or run `endsession {session}`. For a leader election this is normal."
         );
-        let finding = Finding::new(FindingKind::StuckLock, cause, next_step);
-        Finding { path: Some(lock.path), client: Some(holder), ..finding }
+        let finding = DiagnosticFinding::new(DiagnosticFindingKind::StuckLock, cause, next_step);
+        DiagnosticFinding { path: Some(lock.path), client: Some(holder), ..finding }
     });
     findings.collect()
 }
@@ -491,12 +506,12 @@ mod tests {
         report.short.clients.push(ClientActivity { client: client(number), rates, op, path: Some(path) });
     }
 
-    fn observation(id: Option<i64>, state: MemberState<'_>) -> MemberObservation<'_> {
+    fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberObservation<'_> {
         MemberObservation { id, state, reports_damage: false }
     }
 
-    fn findings(reports: &[MemberReport]) -> Vec<Finding> {
-        let members = reports.iter().map(|it| observation(it.id, MemberState::Reported(it)));
+    fn findings(reports: &[MemberReport]) -> Vec<DiagnosticFinding> {
+        let members = reports.iter().map(|it| observation(it.id, MemberQueryOutcome::Reported(it)));
         diagnose(&members.collect::<Vec<_>>())
     }
 
@@ -532,7 +547,7 @@ mod tests {
 
     #[test]
     fn reading_a_subtree_is_heavy_but_not_polling() {
-        for (rate, expected) in [(500.0, None), (5000.0, Some(FindingKind::HeavyClient))] {
+        for (rate, expected) in [(500.0, None), (5000.0, Some(DiagnosticFindingKind::HeavyClient))] {
             let mut reports = ensemble();
             add(&mut reports[0], 7, "/app", [rate, 0.0, 0.0]);
             reports[0].short.paths[0].is_subtree = true;
@@ -601,7 +616,7 @@ mod tests {
         assert_eq!(causes(&reports), ["Member 1 takes 600 ms per write, but no client, path or disk stands out."]);
         reports[2].load.fsync = fsyncs(20, 500.0);
         let kinds: Vec<_> = findings(&reports).iter().map(|finding| finding.kind).collect();
-        assert_eq!(kinds, [FindingKind::SlowDisk]);
+        assert_eq!(kinds, [DiagnosticFindingKind::SlowDisk]);
     }
 
     #[test]
@@ -612,24 +627,24 @@ mod tests {
             report.disk.is_full = free_gib == 0;
         }
         let found: Vec<_> = findings(&reports).iter().map(|finding| (finding.kind, finding.member)).collect();
-        assert_eq!(found, [(FindingKind::DiskFull, Some(2)), (FindingKind::LowDiskSpace, Some(1))]);
+        assert_eq!(found, [(DiagnosticFindingKind::DiskFull, Some(2)), (DiagnosticFindingKind::LowDiskSpace, Some(1))]);
     }
 
     /// Without a safe quorum, the finding advised starting a majority of the members, although one was running.
     #[test]
     fn missing_leader_is_attributed_to_reported_damage() {
-        let mut members = [1, 2].map(|id| observation(Some(id), MemberState::NotServing));
+        let mut members = [1, 2].map(|id| observation(Some(id), MemberQueryOutcome::NotServing));
         assert!(diagnose(&members)[0].next_step.starts_with("Start a majority"));
         members[0].reports_damage = true;
         let found = diagnose(&members);
-        assert_eq!(found.iter().map(|finding| finding.kind).collect::<Vec<_>>(), [FindingKind::NoLeader]);
+        assert_eq!(found.iter().map(|finding| finding.kind).collect::<Vec<_>>(), [DiagnosticFindingKind::NoLeader]);
         assert!(found[0].cause.contains("lost data") && found[0].next_step.contains("menagerie status"), "{found:?}");
     }
 
     #[test]
     fn missing_leader_is_reported_only_if_no_member_serves() {
-        use FindingKind::{MemberDown, NoLeader};
-        use MemberState::{NotServing, Serving, Unreachable};
+        use DiagnosticFindingKind::{MemberDown, NoLeader};
+        use MemberQueryOutcome::{NotServing, Serving, Unreachable};
         for (states, expected) in [
             ([NotServing, Unreachable("refused"), NotServing], vec![(NoLeader, None), (MemberDown, Some(2))]),
             ([Serving, Serving, NotServing], vec![(MemberDown, Some(3))]),

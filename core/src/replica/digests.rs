@@ -4,7 +4,7 @@
 //! log, the leader's tree may be the wrong one, and a ZooKeeper leader miscalculates some digests. A mismatch therefore
 //! only starts a comparison, and only the verdict of a quorum discards a tree.
 
-use super::{Replica, TreeStatus};
+use super::{Replica, TreeIntegrityStatus};
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 use crate::wire::jute::Decode;
@@ -26,12 +26,12 @@ pub(super) struct DigestCheck {
     pub(super) awaits_verdict: bool,
     is_disputed: bool,
     /// Set while the latest digest in a transaction differs from the tree's.
-    mismatches: Option<MismatchRun>,
+    mismatches: Option<DigestMismatchRun>,
 }
 
 /// Consecutive transactions whose digests differed from the tree's.
 #[derive(Debug, Default)]
-struct MismatchRun {
+struct DigestMismatchRun {
     txns: u64,
     /// The time of the first one, in monotonic milliseconds.
     since_ms: u64,
@@ -47,7 +47,11 @@ impl DigestCheck {
         let mut entries = log.after(log.base()).rev();
         let logged = entries.find_map(|entry| digest_in(&TxnRecord::from_bytes(&entry.payload).ok()?));
         let differs = logged.is_some_and(|logged| logged != tree.digest());
-        DigestCheck { is_fuzzy: differs, mismatches: differs.then(MismatchRun::default), ..DigestCheck::default() }
+        DigestCheck {
+            is_fuzzy: differs,
+            mismatches: differs.then(DigestMismatchRun::default),
+            ..DigestCheck::default()
+        }
     }
 }
 
@@ -63,7 +67,8 @@ impl Replica {
         }
         let now_ms = self.now.monotonic_ms;
         let is_reliable = self.is_leader() || self.peer.compares_digests();
-        let run = self.digests.mismatches.get_or_insert_with(|| MismatchRun { since_ms: now_ms, ..Default::default() });
+        let run =
+            self.digests.mismatches.get_or_insert_with(|| DigestMismatchRun { since_ms: now_ms, ..Default::default() });
         run.txns += 1;
         let has_lasted =
             run.txns >= MIN_UNCONFIRMED_TXNS && now_ms - run.since_ms >= MIN_UNCONFIRMED_TICKS * self.config.tick_ms;
@@ -109,7 +114,7 @@ impl Replica {
         }
         self.digests.awaits_verdict = false;
         if let Some(run) = &mut self.digests.mismatches {
-            *run = MismatchRun { since_ms: self.now.monotonic_ms, ..MismatchRun::default() };
+            *run = DigestMismatchRun { since_ms: self.now.monotonic_ms, ..DigestMismatchRun::default() };
             self.request_verdict();
         }
         self.publish_tree_status();
@@ -168,13 +173,13 @@ impl Replica {
     fn publish_tree_status(&self) {
         let DigestCheck { is_fuzzy, is_disputed, mismatches, .. } = &self.digests;
         self.shared.set_tree_status(if *is_fuzzy {
-            TreeStatus::Fuzzy
+            TreeIntegrityStatus::Fuzzy
         } else if *is_disputed {
-            TreeStatus::Disputed
+            TreeIntegrityStatus::Disputed
         } else if mismatches.as_ref().is_some_and(|run| !run.is_refuted) {
-            TreeStatus::Suspect
+            TreeIntegrityStatus::Suspect
         } else {
-            TreeStatus::Exact
+            TreeIntegrityStatus::Exact
         });
     }
 }

@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 
 use super::ConnId;
-use super::extension_state::ExtensionState;
-use super::read_cost::{OPERATION_COST, ReadMeter};
+use super::extension_state::ProtocolExtensionState;
+use super::read_cost::{OPERATION_COST, ReadCostMeter};
 use super::session_identity::hidden_child;
 use crate::state::tree::{NodeKind, NodeRef};
 use crate::wire::jute::{Decode, Encode, JuteReader, JuteWrite};
@@ -30,7 +30,12 @@ const VISITED_CHILD_BYTES: usize = 4;
 ///
 /// # Errors
 /// `NONODE`, unless `path` is an announcement that this member makes.
-pub(super) fn announce(state: &ExtensionState, conn: ConnId, path: &str, out: &mut BytesMut) -> Result<(), ErrorCode> {
+pub(super) fn announce(
+    state: &ProtocolExtensionState,
+    conn: ConnId,
+    path: &str,
+    out: &mut BytesMut,
+) -> Result<(), ErrorCode> {
     let data: &[u8] = match path {
         MEMBER_EXTENSIONS_PATH => &[],
         EXTENSIONS_PATH if state.is_offered() => &[],
@@ -94,7 +99,7 @@ pub(super) fn keeper_multi_read<'t>(
     readable: impl Fn(&str) -> Result<NodeRef<'t>, ErrorCode>,
     max_bytes: usize,
     body: &Bytes,
-    meter: &mut ReadMeter,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     const LISTS: [OpCode; 3] = [OpCode::GetChildren, OpCode::GetChildren2, OpCode::FilteredList];

@@ -51,7 +51,7 @@ const READ_COST_PER_COST: usize = 2048;
 
 /// The time at which a write may be dispatched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WindowAdmission {
+pub enum WriteWindowAdmission {
     /// Immediately.
     Now,
     /// Ask again after the next reply to a write of this connection.
@@ -88,23 +88,23 @@ impl WriteWindow {
     }
 
     /// Decides when `session` may dispatch a write of the estimated `cost`. Takes no lock within the window.
-    pub fn admit(&mut self, load: &ClientLoad, session: i64, cost: u64, now_ms: u64) -> WindowAdmission {
+    pub fn admit(&mut self, load: &ClientLoad, session: i64, cost: u64, now_ms: u64) -> WriteWindowAdmission {
         if self.in_flight + cost <= WINDOW_COST {
-            return WindowAdmission::Now;
+            return WriteWindowAdmission::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // The pause for a write in flight is known only once that write is committed.
-                Some(_) if self.in_flight > 0 => WindowAdmission::AfterReply,
-                Some(end_ms) if end_ms > now_ms => WindowAdmission::At(end_ms),
-                _ => WindowAdmission::Now,
+                Some(_) if self.in_flight > 0 => WriteWindowAdmission::AfterReply,
+                Some(end_ms) if end_ms > now_ms => WriteWindowAdmission::At(end_ms),
+                _ => WriteWindowAdmission::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            WindowAdmission::Now
+            WriteWindowAdmission::Now
         } else {
-            WindowAdmission::AfterReply
+            WriteWindowAdmission::AfterReply
         }
     }
 
@@ -140,10 +140,10 @@ fn has_recursive_delete(body: &Bytes) -> bool {
 
 /// The recent load from the ensemble's sessions. All times are monotonic, in milliseconds.
 #[derive(Debug, Default)]
-pub struct ClientLoad(Mutex<LoadState>);
+pub struct ClientLoad(Mutex<ClientLoadState>);
 
 #[derive(Debug, Default)]
-struct LoadState {
+struct ClientLoadState {
     /// The two light sessions that wrote last, latest first, each with the end of its activity. Two are enough to find
     /// one that differs from any given session.
     light: [(i64, u64); 2],
@@ -200,12 +200,12 @@ impl ClientLoad {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, LoadState> {
+    fn lock(&self) -> MutexGuard<'_, ClientLoadState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl LoadState {
+impl ClientLoadState {
     /// Records consecutive requests that cost `total`, of which the most expensive one cost `max`.
     fn record_heavy(&mut self, session: i64, total: u64, max: u64, now_ms: u64) {
         if now_ms >= self.next_prune_ms {
@@ -249,7 +249,7 @@ impl LoadState {
 
 #[cfg(test)]
 mod tests {
-    use super::WindowAdmission::{AfterReply, At, Now};
+    use super::WriteWindowAdmission::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;

@@ -10,7 +10,7 @@
 //!                              pending tree      SharedReplicaState (tree, watches) ◀── reads (connection tasks)
 //!                                                        │
 //!                                                        ▼
-//!                                                    EventSink: replies and events, in order
+//!                                                    ClientEventSink: replies and events, in order
 //! ```
 //!
 //! The caller passes inputs to [`Replica::handle`] and then drains [`Replica::poll_output`]. The current time comes
@@ -63,14 +63,14 @@ use freshness::StalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
 use role::{ClientSessions, LeaderState, LearnerState, ReadOnlyState};
-use work::WorkCounter;
+use work::ReplicaWorkCounter;
 
 pub use io::{FatalError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
 pub use request::{ReplicaRequest, RequestRoute, route};
-pub use shared::{EventSink, ReplicaCounters, SharedReplicaState, TreeStatus};
+pub use shared::{ClientEventSink, ReplicaCounters, SharedReplicaState, TreeIntegrityStatus};
 
 /// The id of a client connection to this member.
 pub type ConnId = u64;
@@ -240,7 +240,7 @@ pub struct Replica {
     digests: DigestCheck,
     /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
-    work: WorkCounter,
+    work: ReplicaWorkCounter,
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
     pending_reload: Option<WriteSeq>,
     /// Zab outputs that have not been processed yet.
@@ -319,7 +319,7 @@ impl Replica {
             applied,
             digests: DigestCheck::default(),
             failed: false,
-            work: WorkCounter::default(),
+            work: ReplicaWorkCounter::default(),
             pending_reload: None,
             backlog: OutputBacklog::default(),
             snapshot_pending: false,

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::extension_reads::{self, ZnodeReadRequest};
 use super::read_cost::{
-    ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
+    ENTRY_COST, MULTI_READ_BYTE_COST, OPERATION_COST, REQUEST_COST, ReadCostMeter, SET_WATCHES_BYTE_COST, ZNODE_COST,
 };
 use super::reply::event_frame;
 use super::request::{decode_body, has_null_path, null_as_empty};
@@ -101,7 +101,7 @@ pub(super) fn serve_within(
     max_cost: usize,
     out: &mut BytesMut,
 ) -> ReadOutcome {
-    let (zxid, start, mut meter) = (tree.last_zxid(), out.len(), ReadMeter::new(max_cost));
+    let (zxid, start, mut meter) = (tree.last_zxid(), out.len(), ReadCostMeter::new(max_cost));
     let byte_cost = match op {
         OpCode::SetWatches | OpCode::SetWatches2 => SET_WATCHES_BYTE_COST,
         OpCode::MultiRead => MULTI_READ_BYTE_COST,
@@ -161,7 +161,7 @@ fn read(
     caller: ReadContext<'_>,
     op: OpCode,
     body: &Bytes,
-    meter: &mut ReadMeter,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     match op {
@@ -253,7 +253,7 @@ fn get_acl(
     tree: &DataTree,
     caller: ReadContext<'_>,
     body: &Bytes,
-    meter: &mut ReadMeter,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let path = decode_str(body)?;
@@ -280,7 +280,7 @@ fn filtered_list(
     tree: &DataTree,
     caller: ReadContext<'_>,
     body: &Bytes,
-    meter: &mut ReadMeter,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let request = ZnodeReadRequest::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
@@ -297,7 +297,7 @@ fn multi_read(
     tree: &DataTree,
     caller: ReadContext<'_>,
     body: &Bytes,
-    meter: &mut ReadMeter,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     if shared.extensions().is_keeper_client(caller.conn) {

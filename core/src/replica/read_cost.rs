@@ -19,14 +19,14 @@ pub(super) const MULTI_READ_BYTE_COST: usize = 8;
 
 /// The cost of one read so far, and its limit.
 #[derive(Debug)]
-pub(super) struct ReadMeter {
+pub(super) struct ReadCostMeter {
     cost: usize,
     limit: usize,
 }
 
-impl ReadMeter {
+impl ReadCostMeter {
     pub(super) fn new(limit: usize) -> Self {
-        ReadMeter { cost: 0, limit }
+        ReadCostMeter { cost: 0, limit }
     }
 
     pub(super) fn cost(&self) -> usize {

@@ -11,7 +11,7 @@ use super::leader::{RevalidationReply, ZnodeReaper};
 use super::learner::{LearnerRequest, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::ClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
-use super::session_protection::SessionProtection;
+use super::session_protection::SessionPasswordProtection;
 use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
@@ -154,7 +154,7 @@ pub(super) struct LeaderState {
     pub(super) close_queue: SessionCloseQueue,
     pub(super) closed_sessions: ClosedSessions,
     pub(super) reaper: ZnodeReaper,
-    pub(super) protection: SessionProtection,
+    pub(super) protection: SessionPasswordProtection,
 }
 
 impl LeaderState {
@@ -173,7 +173,7 @@ impl LeaderState {
             close_queue: SessionCloseQueue::default(),
             closed_sessions: ClosedSessions::default(),
             reaper: ZnodeReaper::new(now, config),
-            protection: SessionProtection::Off { has_warned: false },
+            protection: SessionPasswordProtection::Off { has_warned: false },
         }
     }
 }

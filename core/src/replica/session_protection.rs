@@ -20,7 +20,7 @@ use crate::wire::txn::{SessionPassword, Txn};
 
 /// The kind of password that a leader gives to new sessions.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum SessionProtection {
+pub(super) enum SessionPasswordProtection {
     /// ZooKeeper's passwords. `has_warned` is set once the first such session has been logged.
     Off { has_warned: bool },
     /// Unguessable passwords.
@@ -32,10 +32,10 @@ pub(super) enum SessionProtection {
     Draining { sessions: BTreeSet<i64>, until_ms: u64 },
 }
 
-impl SessionProtection {
+impl SessionPasswordProtection {
     /// Records that the client of `session` needs no new password, because it has one or because the session has ended.
     pub(super) fn mark_drained(&mut self, session: i64) {
-        if let SessionProtection::Draining { sessions, .. } = self {
+        if let SessionPasswordProtection::Draining { sessions, .. } = self {
             sessions.remove(&session);
         }
     }
@@ -46,8 +46,8 @@ impl Replica {
     pub(super) fn inherit_session_protection(&mut self) {
         let is_protecting = self.shared.tree().session_passwords().is_protecting();
         if self.is_leader() {
-            let off = SessionProtection::Off { has_warned: false };
-            self.set_session_protection(if is_protecting { SessionProtection::On } else { off });
+            let off = SessionPasswordProtection::Off { has_warned: false };
+            self.set_session_protection(if is_protecting { SessionPasswordProtection::On } else { off });
             self.update_session_protection();
         } else if is_protecting && !self.peer.leader_protects_sessions() {
             self.send_to_leader(RELEASE_MARKER_SESSION, 0, OpCode::CloseSession, Bytes::new(), None);
@@ -61,34 +61,34 @@ impl Replica {
         }
         let can_protect = self.config.session_secret.is_some() && !self.peer.has_unprotecting_learner();
         match &self.leading.protection {
-            SessionProtection::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
+            SessionPasswordProtection::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
                 tracing::debug!("new sessions get unguessable passwords");
-                self.set_session_protection(SessionProtection::On);
+                self.set_session_protection(SessionPasswordProtection::On);
                 // A local session has no transaction from which its member could learn of the change.
                 if self.config.local_sessions_enabled {
                     self.propose_close(self.now, PROTECT_MARKER_SESSION, 0, TxnOrigin::Internal);
                 }
             }
-            SessionProtection::On if !can_protect => {
+            SessionPasswordProtection::On if !can_protect => {
                 tracing::warn!(
                     "returning to guessable session passwords, because a member runs ZooKeeper or has \
                      session.zookeeperPasswords=true; clients will reconnect"
                 );
-                self.set_session_protection(SessionProtection::ReleaseProposed);
+                self.set_session_protection(SessionPasswordProtection::ReleaseProposed);
                 self.propose_close(self.now, RELEASE_MARKER_SESSION, 0, TxnOrigin::Internal);
             }
-            SessionProtection::Draining { sessions, until_ms }
+            SessionPasswordProtection::Draining { sessions, until_ms }
                 if sessions.is_empty() || *until_ms <= self.now.monotonic_ms =>
             {
                 tracing::info!("all clients have ZooKeeper's session passwords");
-                self.set_session_protection(SessionProtection::Off { has_warned: true });
+                self.set_session_protection(SessionPasswordProtection::Off { has_warned: true });
             }
             _ => {}
         }
     }
 
-    fn set_session_protection(&mut self, protection: SessionProtection) {
-        self.peer.delay_unprotecting_learners(!matches!(protection, SessionProtection::Off { .. }));
+    fn set_session_protection(&mut self, protection: SessionPasswordProtection) {
+        self.peer.delay_unprotecting_learners(!matches!(protection, SessionPasswordProtection::Off { .. }));
         self.leading.protection = protection;
     }
 
@@ -102,7 +102,7 @@ impl Replica {
     pub(super) fn protect_local_session(&mut self, session: i64) {
         self.update_session_protection();
         let is_protecting = if self.is_leader() {
-            self.leading.protection == SessionProtection::On
+            self.leading.protection == SessionPasswordProtection::On
         } else {
             self.shared.tree().session_passwords().is_protecting()
         };
@@ -114,7 +114,7 @@ impl Replica {
     /// Returns the transaction with which this leader opens a session for which a member has `offered` a password.
     pub(super) fn create_session_txn(&mut self, timeout_ms: i32, offered: Option<SessionPassword>) -> Txn {
         self.update_session_protection();
-        if let SessionProtection::Off { has_warned } = &mut self.leading.protection
+        if let SessionPasswordProtection::Off { has_warned } = &mut self.leading.protection
             && !std::mem::replace(has_warned, true)
             && self.config.session_secret.is_some()
         {
@@ -123,7 +123,7 @@ impl Replica {
                  has session.zookeeperPasswords=true"
             );
         }
-        let password = offered.filter(|_| self.leading.protection == SessionProtection::On);
+        let password = offered.filter(|_| self.leading.protection == SessionPasswordProtection::On);
         Txn::CreateSession { timeout_ms, password }
     }
 
@@ -138,9 +138,9 @@ impl Replica {
                 self.outputs.push_back(ReplicaOutput::Close { conn });
             }
         }
-        if self.leading.protection == SessionProtection::ReleaseProposed {
+        if self.leading.protection == SessionPasswordProtection::ReleaseProposed {
             let until_ms = self.now.monotonic_ms + u64::try_from(self.config.max_session_timeout_ms).unwrap_or(0);
-            self.leading.protection = SessionProtection::Draining { sessions, until_ms };
+            self.leading.protection = SessionPasswordProtection::Draining { sessions, until_ms };
         }
     }
 }

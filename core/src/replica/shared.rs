@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 
 use super::ConnId;
-use super::extension_state::ExtensionState;
+use super::extension_state::ProtocolExtensionState;
 use super::fairness::ClientLoad;
 use crate::state::session::SessionPasswords;
 use crate::state::tree::{DataTree, SnapshotLineage, TreeChange};
@@ -24,7 +24,7 @@ use crate::wire::{Acl, WatchEventType, Zxid};
 ///
 /// Events and replies share one sink because their order matters: a transaction's reply and events must precede the
 /// events of the next transaction.
-pub trait EventSink: Send + Sync {
+pub trait ClientEventSink: Send + Sync {
     /// Queues the event `frame` on each of `connections` that `acl` grants read permission. It must be sent before
     /// anything queued later.
     fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
@@ -40,8 +40,8 @@ pub trait EventSink: Send + Sync {
     /// connection is closed after these frames.
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool);
 
-    /// Like [`EventSink::reply`], for one frame that consists of `header` and `body`. Other replies may share `body`.
-    /// The replica limits the memory of all such bodies, so a sink need not count it.
+    /// Like [`ClientEventSink::reply`], for one frame that consists of `header` and `body`. Other replies may share
+    /// `body`. The replica limits the memory of all such bodies, so a sink need not count it.
     fn reply_shared(&self, conn: ConnId, header: Bytes, body: Bytes) {
         self.reply(conn, [header, body].concat().into(), false);
     }
@@ -58,21 +58,21 @@ pub struct SharedReplicaState {
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     /// The passwords of the sessions that were opened here as local sessions. An upgraded session keeps its entry.
     local_passwords: Mutex<SessionPasswords>,
-    sink: Box<dyn EventSink>,
+    sink: Box<dyn ClientEventSink>,
     counters: ReplicaCounters,
-    extensions: ExtensionState,
+    extensions: ProtocolExtensionState,
     load: ClientLoad,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
     /// The monotonic time, in milliseconds, at which the latest answered probe was sent.
     caught_up_to_ms: AtomicU64,
     committed: AtomicI64,
-    tree_status: Mutex<TreeStatus>,
+    tree_status: Mutex<TreeIntegrityStatus>,
 }
 
 /// Whether the tree is known to be the result of the applied transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TreeStatus {
+pub enum TreeIntegrityStatus {
     /// Nothing indicates otherwise.
     Exact,
     /// The tree comes from a fuzzy snapshot, and may still be ahead of the applied transactions.
@@ -146,7 +146,7 @@ impl std::fmt::Debug for SharedReplicaState {
 
 impl SharedReplicaState {
     /// Creates the shared state from a recovered tree and a map of session ids to timeouts in milliseconds.
-    pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn EventSink>) -> Self {
+    pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn ClientEventSink>) -> Self {
         SharedReplicaState {
             watches: Mutex::new(WatchTable::with_seed(tree.seed())),
             tree: RwLock::new(tree),
@@ -156,10 +156,10 @@ impl SharedReplicaState {
             local_passwords: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
-            extensions: ExtensionState::default(),
+            extensions: ProtocolExtensionState::default(),
             load: ClientLoad::default(),
             committed: AtomicI64::new(0),
-            tree_status: Mutex::new(TreeStatus::Exact),
+            tree_status: Mutex::new(TreeIntegrityStatus::Exact),
             fresh_until_ms: AtomicU64::new(u64::MAX),
             caught_up_to_ms: AtomicU64::new(0),
         }
@@ -262,11 +262,11 @@ impl SharedReplicaState {
     }
 
     /// Returns whether the tree is known to be the result of the applied transactions.
-    pub fn tree_status(&self) -> TreeStatus {
+    pub fn tree_status(&self) -> TreeIntegrityStatus {
         *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set_tree_status(&self, status: TreeStatus) {
+    pub(super) fn set_tree_status(&self, status: TreeIntegrityStatus) {
         *self.tree_status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
@@ -306,11 +306,11 @@ impl SharedReplicaState {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn extensions(&self) -> &ExtensionState {
+    pub(super) fn extensions(&self) -> &ProtocolExtensionState {
         &self.extensions
     }
 
-    pub(super) fn sink(&self) -> &dyn EventSink {
+    pub(super) fn sink(&self) -> &dyn ClientEventSink {
         self.sink.as_ref()
     }
 }

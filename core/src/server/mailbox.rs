@@ -48,7 +48,7 @@ impl LoopEventSender {
 
 /// A request to the disk thread to close the current log file, and optionally to start a snapshot.
 #[derive(Debug)]
-pub(crate) struct Checkpoint {
+pub(crate) struct LogRollRequest {
     /// Whether to start a snapshot as well.
     pub(crate) snapshot: bool,
     /// Receives the last zxid in the closed file.
@@ -79,7 +79,7 @@ pub(crate) enum LoopEvent {
     /// Makes the replica probe the leader now, to find out when it has caught up.
     Probe,
     /// Passes a request from the scrub thread to the disk thread.
-    Checkpoint(Checkpoint),
+    Checkpoint(LogRollRequest),
     /// Gives up leadership, if this member is the leader, and signals completion.
     Resign(oneshot::Sender<()>),
     /// Blocks the event loop until the channel's sender is dropped.

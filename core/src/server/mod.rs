@@ -171,11 +171,11 @@ impl Server {
     /// Pauses the event loop until the returned guard is dropped, simulating a process pause. The member processes and
     /// sends no consensus messages. Reads on open connections are still served.
     #[doc(hidden)]
-    pub fn pause(&self) -> PauseGuard {
+    pub fn pause(&self) -> EventLoopPauseGuard {
         let (release_tx, release_rx) = mpsc::channel();
         // If the event loop has already exited, there is nothing to pause.
         let _ = self.context.events.send(LoopEvent::Pause(release_rx));
-        PauseGuard { _release_tx: release_tx }
+        EventLoopPauseGuard { _release_tx: release_tx }
     }
 
     fn signal_stop(&self) {
@@ -189,7 +189,7 @@ impl Server {
 /// A guard that keeps a server's event loop paused until it is dropped.
 #[derive(Debug)]
 #[doc(hidden)]
-pub struct PauseGuard {
+pub struct EventLoopPauseGuard {
     _release_tx: mpsc::Sender<()>,
 }
 

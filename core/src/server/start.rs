@@ -15,12 +15,12 @@ use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
 use super::context::actions::OperatorActionState;
 use super::context::client_tls::ClientTlsAcceptor;
-use super::context::damage::{self, DamageReporter};
+use super::context::damage::{self, DataLossReporter};
 use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
-use super::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
+use super::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
 use super::disk::dispatch::DiskDispatcher;
-use super::disk::history::{LogHistoryReaders, LogLocation};
+use super::disk::history::{LogHistoryReaders, LogHistorySettings};
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
@@ -32,16 +32,16 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommit;
 use super::driver::held_proposals::HeldProposals;
 use super::driver::loop_task;
-use super::driver::peers::{PeerDriver, ReceivedSnapshots, ReconfigTargets};
+use super::driver::peers::{PeerDriver, ReceivedSnapshots, ReconfigResources};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
-use super::quorum::{MemberSettings, PeerInputSink, PeerReports, QuorumTransport};
+use super::quorum::{MemberSettings, PeerInputSink, PeerReportExchange, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{ActivityTracker, EnsembleMetricsRecorder, ServerMetrics};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
-use crate::executor::{Executor, TaskClass, TaskSpawner};
+use crate::executor::{Executor, ExecutorTaskClass, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, SnapshotAction, SnapshotPolicy, SnapshotTrigger};
@@ -114,7 +114,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
 #[cfg(feature = "admin")]
 fn open_http(
     config: &ServerConfig,
-) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReports>) -> Option<SocketAddr> + use<>, ServerError> {
+) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReportExchange>) -> Option<SocketAddr> + use<>, ServerError> {
     super::admin::HttpPorts::open(config).map(|ports| |context: &Arc<ServerContext>, peers| ports.serve(context, peers))
 }
 
@@ -123,7 +123,7 @@ fn open_http(
 #[expect(clippy::unnecessary_wraps, reason = "fallible with the `admin` feature")]
 fn open_http(
     config: &ServerConfig,
-) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReports>) -> Option<SocketAddr> + use<>, ServerError> {
+) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReportExchange>) -> Option<SocketAddr> + use<>, ServerError> {
     if config.admin.address.or(config.admin.metrics_address).is_some() {
         tracing::warn!("running without the HTTP port: build this program with the feature `admin` to have it");
     }
@@ -168,14 +168,14 @@ async fn open_quorum(
     let files = config.config_file.clone().zip(config.server_id).filter(|_| config.reconfig_enabled);
     let files = files.map(|(file, server_id)| DynamicConfigFiles::new(file, server_id));
     let quorum = Arc::new(quorum);
-    let location = LogLocation {
+    let location = LogHistorySettings {
         snapshot_dir: version_dir(&config.data_dir),
         log_dir: version_dir(&config.data_log_dir),
         max_entry_bytes: config.max_entry_bytes(),
     };
     let readers = LogHistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = ReconfigTargets { id: config.server_id, files, client_port };
+    let own = ReconfigResources { id: config.server_id, files, client_port };
     Ok(PeerDriver::new(quorum, snapshots, history, own))
 }
 
@@ -187,7 +187,7 @@ fn assemble(
     peers: Option<PeerDriver>,
 ) -> Result<Server, ServerError> {
     let StartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } = resources;
-    let (reporter, damage) = DamageReporter::new(recovered.loss.clone());
+    let (reporter, damage) = DataLossReporter::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
     let (audit, audit_thread) = open_audit(&config)?;
     let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
@@ -234,7 +234,7 @@ fn assemble(
         outstanding: Arc::new(AtomicUsize::new(0)),
         write_throttle: request_throttle(&config),
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
-        new_sessions: SessionThrottle::new(config.throttle.new_sessions.clone()),
+        new_sessions: NewSessionThrottle::new(config.throttle.new_sessions.clone()),
         actions: OperatorActionState::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
@@ -417,7 +417,7 @@ fn start_write_path(
     failed: &CancellationToken,
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
     let (disk, disk_failed) = (DiskDispatcher::new(writer), failed.clone().drop_guard());
-    executor.spawn(TaskClass::Log, disk.clone().run_log_task(executor.clone()));
+    executor.spawn(ExecutorTaskClass::Log, disk.clone().run_log_task(executor.clone()));
     let disk_thread = spawn("menagerie-disk", move || {
         let _failed = disk_failed;
         if let Err(error) = disk.run_thread() {
@@ -425,7 +425,7 @@ fn start_write_path(
         }
     })?;
     let loop_ended = failed.clone().drop_guard();
-    executor.spawn(TaskClass::Batch, async move {
+    executor.spawn(ExecutorTaskClass::Batch, async move {
         let _ended = loop_ended;
         loop_task::run(event_loop, event_receiver).await;
     });

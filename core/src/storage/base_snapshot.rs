@@ -9,7 +9,7 @@ use crate::wire::Zxid;
 
 /// The snapshot to recover from after a truncation, and the snapshots that the truncation must delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BaseSnapshot {
+pub struct TruncationBaseSnapshot {
     /// Zxid of the newest snapshot that contains no truncated transaction.
     pub zxid: Zxid,
     /// Snapshots that may contain truncated transactions, newest first. If they were kept, recovery would load them.
@@ -30,7 +30,7 @@ pub fn base_snapshot(
     to: Zxid,
     limit: usize,
     mut on_read: impl FnMut(&Path),
-) -> Result<BaseSnapshot, Error> {
+) -> Result<TruncationBaseSnapshot, Error> {
     let mut later = Vec::new();
     for file in snapshot_files(disk, dir)?.into_iter().rev() {
         if file.zxid > to {
@@ -40,7 +40,7 @@ pub fn base_snapshot(
         on_read(&file.path);
         match snapshot::read(disk, &file, limit, 0) {
             Ok(image) if image.digest.is_some_and(|digest| digest.zxid > to) => later.push(file.path),
-            Ok(_) => return Ok(BaseSnapshot { zxid: file.zxid, later }),
+            Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later }),
             // Ignore a corrupt snapshot; recovery skips it too.
             Err(error) if error.is_corruption() => {}
             Err(error) => return Err(error),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::log_files;
-use super::log_reader::{LogEnd, LogFileEntry, LogReader};
+use super::log_reader::{LogEnd, LogFileTxn, LogReader};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -87,7 +87,7 @@ impl LogIterator {
     /// # Errors
     /// Returns [`Error::Corrupt`] if a file is corrupt, or if it has a torn tail whose transactions are missing from
     /// the next file. Returns [`Error::Io`] if a file cannot be read.
-    pub fn next_entry(&mut self) -> Result<Option<LogFileEntry>, Error> {
+    pub fn next_entry(&mut self) -> Result<Option<LogFileTxn>, Error> {
         loop {
             let Some(reader) = &mut self.current else {
                 let Some(path) = self.files.pop_front() else {
@@ -147,7 +147,7 @@ impl LogIterator {
         }
     }
 
-    fn check_order(&mut self, entry: &LogFileEntry) -> Result<(), Error> {
+    fn check_order(&mut self, entry: &LogFileTxn) -> Result<(), Error> {
         if self.last != Zxid::ZERO && entry.zxid <= self.last {
             let reason = format!("transaction {} is out of order: the previous file ends at {}", entry.zxid, self.last);
             return Err(Error::corrupt(&entry.path, entry.offset, reason));

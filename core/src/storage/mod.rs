@@ -62,7 +62,7 @@ pub use backup::{Backup, BackupError, RestoreOptions, remove_orphaned_ephemerals
 pub use backup_restore::{
     commit_restore, commit_staged_restore, discard_staged_restore, finish_restore, stage_restore,
 };
-pub use base_snapshot::{BaseSnapshot, base_snapshot, oldest_snapshot};
+pub use base_snapshot::{TruncationBaseSnapshot, base_snapshot, oldest_snapshot};
 pub use copy_marker::{has_copy_marker, set_copy_marker};
 pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted};
 pub use discarded::{DiscardRetention, purge_superseded, superseded_directories};
@@ -74,10 +74,10 @@ pub use file_names::{SnapshotFile, log_files, snapshot_files};
 pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
-pub use log_reader::{LogEnd, LogFileEntry, LogReader};
+pub use log_reader::{LogEnd, LogFileTxn, LogReader};
 pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
 pub use recovery::{RecoveredData, readable_prefix, recover, recover_from_snapshot, state_at};
-pub use report::{DigestReport, RecoveryReport, SnapshotReport};
+pub use report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};
 pub use startup::{LocalHistory, StartedStorage, StorageStartOptions, start};

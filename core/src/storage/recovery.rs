@@ -14,9 +14,9 @@ use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::{LogGap, LogIterator};
 use super::log_reader::LogEnd;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
-use super::report::{DigestReport, RecoveryReport, SnapshotReport};
+use super::report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
-use super::watermarks::Watermarks;
+use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, RecoverOptions, SnapshotFile, install};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::wire::Zxid;
@@ -180,7 +180,8 @@ pub fn state_at(
     let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
     let (image, target_zxid) = (image.ok_or_else(none)?, target_zxid());
-    let mut log = open_log(disk, &image, log_dir, options)?.expecting(Watermarks::read(disk.as_ref(), snap_dir)?.ends);
+    let mut log =
+        open_log(disk, &image, log_dir, options)?.expecting(DurableZxidWatermarks::read(disk.as_ref(), snap_dir)?.ends);
     let mut replay = LogReplay::new(image);
     while replay.tree.last_zxid() < target_zxid
         && let Some(entry) = log.next_entry()?
@@ -209,8 +210,8 @@ fn open_log(
 }
 
 /// Returns the zxids that the server is known to have had: the watermarks, and the skipped snapshots' zxids.
-fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<Watermarks, Error> {
-    let mut expected = Watermarks::read(disk, snap_dir)?;
+fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<DurableZxidWatermarks, Error> {
+    let mut expected = DurableZxidWatermarks::read(disk, snap_dir)?;
     for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {
         // ZooKeeper leaves an incomplete snapshot if it crashes during a SNAP sync, before it has acknowledged it.
         if file.zxid.counter() != 0 && snapshot::appears_complete(disk, &file)? {
@@ -258,8 +259,8 @@ fn replay_log(
     Ok((replay, log.ends().to_vec()))
 }
 
-fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> SnapshotReport {
-    SnapshotReport { znodes: image.tree.len(), path: file.path.clone(), zxid: file.zxid, digest: image.digest }
+fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> LoadedSnapshotReport {
+    LoadedSnapshotReport { znodes: image.tree.len(), path: file.path.clone(), zxid: file.zxid, digest: image.digest }
 }
 
 fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
@@ -366,7 +367,7 @@ struct LogReplay {
     /// An unresolved mismatch with the snapshot's digest: its zxid, and the number of mismatches since then, including
     /// itself. A later matching digest clears it.
     pending_mismatch: Option<(Zxid, u64)>,
-    digests: DigestReport,
+    digests: RecoveryDigestReport,
 }
 
 impl LogReplay {
@@ -379,7 +380,7 @@ impl LogReplay {
             changes: Vec::new(),
             expected: image.digest,
             pending_mismatch: None,
-            digests: DigestReport::default(),
+            digests: RecoveryDigestReport::default(),
         };
         replay.compare_snapshot();
         replay
@@ -425,7 +426,7 @@ impl LogReplay {
     }
 
     /// Returns the digest comparison results, including an unresolved mismatch with the snapshot's digest.
-    fn digests(&self) -> DigestReport {
+    fn digests(&self) -> RecoveryDigestReport {
         let mut digests = self.digests;
         if let Some((since, mismatches)) = self.pending_mismatch {
             digests.mismatched += mismatches;
@@ -479,7 +480,8 @@ impl LogReplay {
         if self.tree.digest() == expected {
             // The tree is right now, so earlier mismatches came from a wrong digest in the log, or from a snapshot that
             // was taken of a tree that was itself still fuzzy.
-            self.digests = DigestReport { matched: self.digests.matched + 1, ..DigestReport::default() };
+            self.digests =
+                RecoveryDigestReport { matched: self.digests.matched + 1, ..RecoveryDigestReport::default() };
         } else {
             self.digests.mismatched += 1;
             self.digests.first_mismatch.get_or_insert(self.tree.last_zxid());

@@ -12,7 +12,7 @@ use crate::wire::Zxid;
 #[non_exhaustive]
 pub struct RecoveryReport {
     /// The snapshot that was loaded, or `None` if there was none.
-    pub snapshot: Option<SnapshotReport>,
+    pub snapshot: Option<LoadedSnapshotReport>,
     /// Newer snapshots that were unreadable, each with its error message.
     pub skipped_snapshots: Vec<(PathBuf, String)>,
     /// Number of log files read.
@@ -28,7 +28,7 @@ pub struct RecoveryReport {
     /// The last zxid before each change of epoch in the replayed log, in ascending order.
     pub epoch_ends: Vec<Zxid>,
     /// Results of comparing the tree with the stored digests.
-    pub digests: DigestReport,
+    pub digests: RecoveryDigestReport,
     /// Zxid of the last recovered transaction.
     pub last_zxid: Zxid,
     /// Number of recovered znodes.
@@ -41,7 +41,7 @@ pub struct RecoveryReport {
 
 /// Summary of the snapshot that recovery loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotReport {
+pub struct LoadedSnapshotReport {
     /// Path of the snapshot file.
     pub path: PathBuf,
     /// The zxid in the snapshot's file name.
@@ -54,7 +54,7 @@ pub struct SnapshotReport {
 
 /// Results of comparing the recovered tree with the digests stored in the snapshot and the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct DigestReport {
+pub struct RecoveryDigestReport {
     /// Number of stored digests that matched the tree.
     pub matched: u64,
     /// Number of stored digests that did not match the tree, since the last one that did.

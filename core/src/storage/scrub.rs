@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::SnapshotReader;
-use super::watermarks::Watermarks;
+use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
 
@@ -47,7 +47,7 @@ pub struct FileDamage {
 impl ScrubTarget {
     /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubTarget::scrub`].
     pub fn durable_zxids(&self, last: Zxid) -> Vec<Zxid> {
-        let marks = Watermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
+        let marks = DurableZxidWatermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
         marks.ends.into_iter().filter(|end| *end < last).chain([last]).collect()
     }
 

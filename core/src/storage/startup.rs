@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::backup::{Backup, RestoreOptions};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
-use super::watermarks::{WatermarkWriter, Watermarks};
+use super::watermarks::{DurableZxidWatermarkWriter, DurableZxidWatermarks};
 use super::{
     Disk, DurableStore, EpochFile, Error, RecoveredData, RecoveryReport, StoreOptions, commit_marker, damage, disk,
     install, recovery,
@@ -88,7 +88,7 @@ pub fn start(
     options: &StorageStartOptions,
 ) -> Result<StartedStorage, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
-    let startup = Startup { disk, snap_dir, log_dir, options };
+    let startup = StorageStartup { disk, snap_dir, log_dir, options };
     let mut checked = startup.check();
     if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {
         startup.salvage()?;
@@ -105,14 +105,14 @@ pub fn start(
     }
 }
 
-struct Startup<'a> {
+struct StorageStartup<'a> {
     disk: &'a Arc<dyn Disk>,
     snap_dir: &'a Path,
     log_dir: &'a Path,
     options: &'a StorageStartOptions,
 }
 
-impl Startup<'_> {
+impl StorageStartup<'_> {
     /// Loads the state, and fails if anything is missing.
     fn check(&self) -> Result<(RecoveredData, LocalHistory), Error> {
         let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);
@@ -216,7 +216,7 @@ impl Startup<'_> {
         let oldest_snapshot = snapshot_files(disk, self.snap_dir)?.first().map(|file| file.zxid);
         let oldest = oldest_log.into_iter().chain(oldest_snapshot).min().unwrap_or(Zxid::ZERO);
         marks.ends.retain(|end| *end >= oldest);
-        let mut writer = WatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let mut writer = DurableZxidWatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         match writer.replace() {
             // A server must be able to start on a full disk, so that it can purge. Its first write tries again.
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
@@ -228,7 +228,7 @@ impl Startup<'_> {
     fn open_lost(&self, reason: String) -> Result<StartedStorage, Error> {
         let marks = self.watermarks()?;
         let (accepted, current) = self.known_epochs(&marks)?;
-        let writer = WatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let writer = DurableZxidWatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         let data = RecoveredData {
             tree: DataTree::with_seed(self.options.store.recover.seed),
             sessions: BTreeMap::new(),
@@ -240,7 +240,7 @@ impl Startup<'_> {
     }
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.
-    fn known_epochs(&self, marks: &Watermarks) -> Result<(u32, u32), Error> {
+    fn known_epochs(&self, marks: &DurableZxidWatermarks) -> Result<(u32, u32), Error> {
         let read = |file: EpochFile| file.read_or_zero(self.disk.as_ref());
         let stored = (read(EpochFile::accepted(self.snap_dir))?, read(EpochFile::current(self.snap_dir))?);
         let (accepted, current) = marks.epochs.unwrap_or(stored);
@@ -284,8 +284,8 @@ impl Startup<'_> {
         disk::sync_dir(disk, &dir)
     }
 
-    fn watermarks(&self) -> Result<Watermarks, Error> {
-        Watermarks::read(self.disk.as_ref(), self.snap_dir)
+    fn watermarks(&self) -> Result<DurableZxidWatermarks, Error> {
+        DurableZxidWatermarks::read(self.disk.as_ref(), self.snap_dir)
     }
 
     fn store(&self) -> DurableStore {

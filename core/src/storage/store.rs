@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::base_snapshot::{base_snapshot, check_replay};
 use super::discarded::{DiscardDirectory, DiscardRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
-use super::watermarks::WatermarkWriter;
+use super::watermarks::DurableZxidWatermarkWriter;
 use super::{
     Disk, EpochFile, Error, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, commit_marker, damage, recovery,
 };
@@ -40,7 +40,7 @@ pub struct DurableStore {
     options: StoreOptions,
     log: TxnLog,
     /// `None` unless the store was opened by [`start`](super::start).
-    watermarks: Option<WatermarkWriter>,
+    watermarks: Option<DurableZxidWatermarkWriter>,
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
     /// epoch files before the first write, which could remove that evidence.
     unrecorded_loss: Option<u32>,
@@ -69,7 +69,7 @@ impl DurableStore {
     }
 
     /// Makes the store maintain the watermarks. `unrecorded_loss` is the accepted epoch if the history is lost.
-    pub(super) fn with_watermarks(self, watermarks: WatermarkWriter, unrecorded_loss: Option<u32>) -> Self {
+    pub(super) fn with_watermarks(self, watermarks: DurableZxidWatermarkWriter, unrecorded_loss: Option<u32>) -> Self {
         DurableStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
     }
 
@@ -108,7 +108,7 @@ impl DurableStore {
             store.sync_log()?;
             store.log.roll()?;
             // A snapshot follows, after which recovery no longer reads this log to refresh its watermarks.
-            store.update_watermarks(WatermarkWriter::sync)
+            store.update_watermarks(DurableZxidWatermarkWriter::sync)
         })
     }
 
@@ -232,7 +232,7 @@ impl DurableStore {
     /// Syncs the log and then raises the watermarks, so that they cover every transaction that may be acknowledged.
     fn sync_log(&mut self) -> Result<(), Error> {
         self.log.sync()?;
-        self.update_watermarks(WatermarkWriter::write)
+        self.update_watermarks(DurableZxidWatermarkWriter::write)
     }
 
     fn record_loss(&mut self) -> Result<(), Error> {
@@ -251,7 +251,7 @@ impl DurableStore {
 
     fn update_watermarks(
         &mut self,
-        update: impl FnOnce(&mut WatermarkWriter) -> Result<(), Error>,
+        update: impl FnOnce(&mut DurableZxidWatermarkWriter) -> Result<(), Error>,
     ) -> Result<(), Error> {
         self.watermarks.as_mut().map_or(Ok(()), update)
     }

@@ -29,7 +29,7 @@ pub(super) enum StreamDecodeError {
 }
 
 /// A byte source that keeps a running checksum of the bytes read.
-pub(super) trait ChecksumSource {
+pub(super) trait ChecksumRead {
     /// Fills `bytes` with the next bytes of the source.
     fn take(&mut self, bytes: &mut [u8]) -> io::Result<()>;
 
@@ -41,14 +41,14 @@ pub(super) trait ChecksumSource {
 }
 
 /// A source that never reads ahead. Used when other data follows the snapshot on the same stream.
-pub(super) struct UnbufferedSource<R> {
+pub(super) struct UnbufferedChecksumReader<R> {
     reader: R,
     adler: Adler32,
 }
 
 /// A buffered source for files. Checksumming each small value separately would dominate the read time, so the checksum
 /// is updated once per buffer.
-pub(super) struct BufferedSource<R> {
+pub(super) struct BufferedChecksumReader<R> {
     reader: R,
     /// Checksum of the bytes already passed to `BufRead::consume`.
     adler: Adler32,
@@ -56,20 +56,20 @@ pub(super) struct BufferedSource<R> {
     taken: usize,
 }
 
-/// Decodes Jute values from a `ChecksumSource` and tracks the byte offset.
+/// Decodes Jute values from a `ChecksumRead` and tracks the byte offset.
 pub(super) struct StreamDecoder<S> {
     source: S,
     offset: u64,
     max_length: usize,
 }
 
-impl<R: Read> UnbufferedSource<R> {
+impl<R: Read> UnbufferedChecksumReader<R> {
     pub(super) fn new(reader: R) -> Self {
-        UnbufferedSource { reader, adler: Adler32::new() }
+        UnbufferedChecksumReader { reader, adler: Adler32::new() }
     }
 }
 
-impl<R: Read> ChecksumSource for UnbufferedSource<R> {
+impl<R: Read> ChecksumRead for UnbufferedChecksumReader<R> {
     fn take(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         self.reader.read_exact(bytes)?;
         self.adler.write(bytes);
@@ -85,9 +85,9 @@ impl<R: Read> ChecksumSource for UnbufferedSource<R> {
     }
 }
 
-impl<R: BufRead> BufferedSource<R> {
+impl<R: BufRead> BufferedChecksumReader<R> {
     pub(super) fn new(reader: R) -> Self {
-        BufferedSource { reader, adler: Adler32::new(), taken: 0 }
+        BufferedChecksumReader { reader, adler: Adler32::new(), taken: 0 }
     }
 
     /// Returns the reader's buffer, refilling it if it is empty. An empty result means end of file.
@@ -127,7 +127,7 @@ impl<R: BufRead> BufferedSource<R> {
     }
 }
 
-impl<R: BufRead> ChecksumSource for BufferedSource<R> {
+impl<R: BufRead> ChecksumRead for BufferedChecksumReader<R> {
     fn take(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         let taken = self.taken;
         let Some(found) = self.buffer()?.get(taken..).and_then(|buffer| buffer.get(..bytes.len())) else {
@@ -156,7 +156,7 @@ fn read_rest(reader: &mut impl Read, limit: u64) -> io::Result<Vec<u8>> {
     Ok(rest)
 }
 
-impl<S: ChecksumSource> StreamDecoder<S> {
+impl<S: ChecksumRead> StreamDecoder<S> {
     /// Creates a decoder that rejects strings and buffers longer than `max_length` bytes.
     pub(super) fn new(source: S, max_length: usize) -> Self {
         StreamDecoder { source, offset: 0, max_length }
@@ -300,7 +300,7 @@ mod tests {
 
     use super::*;
 
-    fn read(input: &mut StreamDecoder<impl ChecksumSource>) -> (i32, bool, Vec<u8>, i64, i64, Vec<u8>) {
+    fn read(input: &mut StreamDecoder<impl ChecksumRead>) -> (i32, bool, Vec<u8>, i64, i64, Vec<u8>) {
         let mut data = Vec::new();
         let (number, has_data) = (input.int().unwrap(), input.buffer(&mut data).unwrap());
         let (after, checksum) = (input.long().unwrap(), input.checksum());
@@ -321,8 +321,10 @@ mod tests {
                 Ok(3)
             }
         }
-        let mut input =
-            StreamDecoder::new(BufferedSource::new(BufReader::with_capacity(3, InterruptingReader(false))), 100);
+        let mut input = StreamDecoder::new(
+            BufferedChecksumReader::new(BufReader::with_capacity(3, InterruptingReader(false))),
+            100,
+        );
         assert_eq!((input.int().unwrap(), input.int().unwrap()), (0x0000_0700, 0x0007_0000));
     }
 
@@ -334,11 +336,11 @@ mod tests {
         bytes.extend(1..=20);
         bytes.extend((-2_i64).to_be_bytes());
         bytes.extend(b"the rest");
-        let expected = read(&mut StreamDecoder::new(UnbufferedSource::new(&bytes[..]), 100));
+        let expected = read(&mut StreamDecoder::new(UnbufferedChecksumReader::new(&bytes[..]), 100));
         assert_eq!((expected.0, expected.2.len(), expected.3, &expected.5[..]), (7, 20, -2, &b"the rest"[..]));
         for capacity in 1..=bytes.len() {
             let mut input =
-                StreamDecoder::new(BufferedSource::new(BufReader::with_capacity(capacity, &bytes[..])), 100);
+                StreamDecoder::new(BufferedChecksumReader::new(BufReader::with_capacity(capacity, &bytes[..])), 100);
             assert_eq!(read(&mut input), expected, "with {capacity} bytes at once");
             assert!(
                 matches!(input.int(), Err(StreamDecodeError::Format { reason, .. }) if reason == "it ends too early")

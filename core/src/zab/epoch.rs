@@ -65,12 +65,12 @@ pub(super) enum EpochVerdict {
 pub struct Epochs {
     accepted: u32,
     current: u32,
-    history: HistoryState,
+    history: HistoryLossState,
 }
 
 /// Whether the log holds every transaction that this member has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum HistoryState {
+enum HistoryLossState {
     #[default]
     Intact,
     /// The member is empty. Its history is intact if the ensemble is new, and lost otherwise.
@@ -87,35 +87,35 @@ impl Epochs {
         if accepted < current {
             return Err(EpochError::AcceptedBelowCurrent { accepted, current });
         }
-        Ok(Epochs { accepted, current, history: HistoryState::Intact })
+        Ok(Epochs { accepted, current, history: HistoryLossState::Intact })
     }
 
     /// Creates the epochs of a member that may have lost its data. It counts towards no quorum until it has synced with
     /// a leader.
     pub fn without_history(accepted: u32) -> Self {
-        Epochs { accepted, current: 0, history: HistoryState::Lost }
+        Epochs { accepted, current: 0, history: HistoryLossState::Lost }
     }
 
     /// Creates the epochs of an empty member, which is either new or wiped. It votes until it learns that the ensemble
     /// has had a leader, and then behaves like a member without history.
     pub fn unconfirmed() -> Self {
-        Epochs { accepted: 0, current: 0, history: HistoryState::Unconfirmed }
+        Epochs { accepted: 0, current: 0, history: HistoryLossState::Unconfirmed }
     }
 
     /// Returns these epochs for a member that may have lost data since it synced with the leader of `currentEpoch`.
     #[must_use]
     pub fn with_history_lost(self) -> Self {
-        Epochs { history: HistoryState::Lost, ..self }
+        Epochs { history: HistoryLossState::Lost, ..self }
     }
 
     /// Returns whether this member still has every transaction that it ever acknowledged.
     pub fn has_history(self) -> bool {
-        self.history != HistoryState::Lost
+        self.history != HistoryLossState::Lost
     }
 
     /// Returns whether this member is empty and does not know yet whether the ensemble is new.
     pub fn is_unconfirmed(self) -> bool {
-        self.history == HistoryState::Unconfirmed
+        self.history == HistoryLossState::Unconfirmed
     }
 
     /// Returns `acceptedEpoch`: the highest epoch this member has agreed to follow.
@@ -145,7 +145,7 @@ impl Epochs {
         debug_assert!(epoch > self.accepted, "acceptedEpoch must increase");
         self.accepted = epoch.max(self.accepted);
         if self.is_unconfirmed() {
-            self.history = HistoryState::Intact;
+            self.history = HistoryLossState::Intact;
         }
     }
 
@@ -155,7 +155,7 @@ impl Epochs {
             "currentEpoch must not decrease or exceed acceptedEpoch"
         );
         self.current = epoch.max(self.current);
-        self.history = HistoryState::Intact;
+        self.history = HistoryLossState::Intact;
     }
 }
 

@@ -9,7 +9,7 @@
 //! The copy is safe for the same reason as an election: a history that ranks higher by `currentEpoch` and last zxid
 //! contains every committed transaction of one that ranks lower.
 
-use super::election::JoinProgress;
+use super::election::ElectionWinnerProgress;
 use super::leader::Leader;
 use super::learner::Learner;
 use super::peer::{RoleState, ZabPeer};
@@ -64,10 +64,12 @@ impl ZabPeer {
     }
 
     /// Returns the evidence that a quorum can reach this member, if it has won but is not established.
-    pub(super) fn join_progress(&self) -> Option<JoinProgress> {
+    pub(super) fn join_progress(&self) -> Option<ElectionWinnerProgress> {
         match &self.state {
-            RoleState::Learning(learner) if learner.has_copied_history(&self.core) => Some(JoinProgress::HistoryCopied),
-            RoleState::Leading(leader) if leader.is_synchronizing() => Some(JoinProgress::EpochAccepted),
+            RoleState::Learning(learner) if learner.has_copied_history(&self.core) => {
+                Some(ElectionWinnerProgress::HistoryCopied)
+            }
+            RoleState::Leading(leader) if leader.is_synchronizing() => Some(ElectionWinnerProgress::EpochAccepted),
             _ => None,
         }
     }

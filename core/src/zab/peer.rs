@@ -48,7 +48,7 @@ pub(super) enum RoleState {
 
 /// The leaders that a member has refused since it last served clients.
 #[derive(Debug, Default)]
-pub(super) struct LeaderRefusals {
+pub(super) struct RefusedLeaders {
     pub(super) count: u32,
     /// Whether the last refusal was logged as an error.
     pub(super) is_reported: bool,
@@ -63,7 +63,7 @@ pub struct ZabPeer {
     pub(super) resignation: ResignationState,
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
-    pub(super) refusals: LeaderRefusals,
+    pub(super) refusals: RefusedLeaders,
     /// The time at which the oldest of `early_learners` connected.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
@@ -123,7 +123,7 @@ impl ZabPeer {
             state,
             resignation,
             early_learners: BTreeMap::new(),
-            refusals: LeaderRefusals::default(),
+            refusals: RefusedLeaders::default(),
             early_learners_since_ms: 0,
             role_started_ms: 0,
             superseded_ms: None,
@@ -572,7 +572,7 @@ impl ZabPeer {
             RoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
-            self.refusals = LeaderRefusals::default();
+            self.refusals = RefusedLeaders::default();
             self.election.established(self.core.epochs.current());
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, ClientBuilder, Connect, ConnectFailure, ConnectFuture, Duplex, State, UnavailableReason,
+    Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, ConnectFuture, Duplex, State,
 };
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
@@ -154,7 +154,7 @@ async fn outage_is_logged_periodically_until_the_client_reconnects() {
         "waiting_for=\"lock /jobs\"",
     ];
     assert!(parts.iter().all(|part| logged[0].contains(part)), "{logged:?}");
-    let Some(UnavailableReason::NoServer { since: Some(since), hosts, .. }) = client.unavailable_reason() else {
+    let Some(ClientUnavailableReason::NoServer { since: Some(since), hosts, .. }) = client.unavailable_reason() else {
         unreachable!()
     };
     assert!(hosts.len() == 2 && hosts.iter().all(|host| host.failure == ConnectFailure::Refused));
@@ -192,7 +192,7 @@ async fn servers_behind_the_client_are_reported() {
         servers.set_state(FakeServiceState { zxid: 0x60, session: 8, ..HEALTHY });
         client.states().ended().await;
         assert!(
-            matches!(client.unavailable_reason(), Some(UnavailableReason::Expired { is_early: false, .. })),
+            matches!(client.unavailable_reason(), Some(ClientUnavailableReason::Expired { is_early: false, .. })),
             "timeout had elapsed"
         );
         assert!(warnings(&lines).iter().any(|line| line.contains("the session has expired")));
@@ -213,7 +213,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
         "{logged:?}"
     );
     let reason = client.unavailable_reason().unwrap();
-    assert!(matches!(reason, UnavailableReason::Expired { is_early: true, .. }), "{reason:?}");
+    assert!(matches!(reason, ClientUnavailableReason::Expired { is_early: true, .. }), "{reason:?}");
 }
 
 /// Regression test: with a missing chroot, every request failed with `NONODE` and nothing pointed to the connect
@@ -284,7 +284,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
     let error = builder.connect().await.unwrap_err();
     let text = "no session within the connect timeout: no server available: one:1: connection refused";
     assert_eq!(error.to_string(), text);
-    assert!(error.is_timeout() && matches!(error.unavailable_reason(), Some(UnavailableReason::NoServer { .. })));
+    assert!(error.is_timeout() && matches!(error.unavailable_reason(), Some(ClientUnavailableReason::NoServer { .. })));
 
     servers.set_state(HEALTHY);
     let (client, _lines, _guard) = connected(&servers).await;

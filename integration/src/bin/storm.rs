@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Parser;
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::storm::client::{self, ClientProcessConfig};
-use menagerie_integration::faults::storm::run::{self, StormOptions};
+use menagerie_integration::faults::storm::run::{self, RecipeStormOptions};
 use menagerie_integration::harness::binary::MenagerieBinary;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::scenarios::recipes;
@@ -72,7 +72,7 @@ fn main() -> TestResult<ExitCode> {
     };
     println!("{} clients, {} minutes, --seed {seed}, {}", arguments.clients, arguments.minutes, software.name());
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)?;
-    let options = StormOptions { time, clients: arguments.clients, seed, recipes: arguments.recipes };
+    let options = RecipeStormOptions { time, clients: arguments.clients, seed, recipes: arguments.recipes };
     if run::run(&software, &options)? {
         println!("no invariant violations and no leaks");
         return Ok(ExitCode::SUCCESS);

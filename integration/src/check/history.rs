@@ -6,7 +6,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, WatchEventType, Zxid};
 
 /// The input of the consistency checker: all clients' logs and the committed transactions of one run.
 #[derive(Clone, Debug, Default)]
-pub struct ServiceHistory {
+pub struct ConsistencyCheckHistory {
     /// One log per client.
     pub clients: Vec<ClientLog>,
     /// All committed transactions in zxid order, starting with the first.

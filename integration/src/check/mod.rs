@@ -31,8 +31,10 @@ mod tests;
 
 use std::fmt;
 
-pub use history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat, ServiceHistory};
-pub use model_client::ModelClient;
+pub use history::{
+    ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ConsistencyCheckHistory, ModelStat,
+};
+pub use model_client::SansIoRecordingClient;
 
 /// An invariant that a history violates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +79,7 @@ pub enum SyncGuarantee {
 ///
 /// # Errors
 /// Returns the first violation found.
-pub fn check(history: &ServiceHistory) -> Result<HistorySummary, HistoryViolation> {
+pub fn check(history: &ConsistencyCheckHistory) -> Result<HistorySummary, HistoryViolation> {
     check_with(history, SyncGuarantee::Linearizable)
 }
 
@@ -85,7 +87,10 @@ pub fn check(history: &ServiceHistory) -> Result<HistorySummary, HistoryViolatio
 ///
 /// # Errors
 /// Returns the first violation found.
-pub fn check_with(history: &ServiceHistory, guarantee: SyncGuarantee) -> Result<HistorySummary, HistoryViolation> {
+pub fn check_with(
+    history: &ConsistencyCheckHistory,
+    guarantee: SyncGuarantee,
+) -> Result<HistorySummary, HistoryViolation> {
     let replayed = replay::replay(history)?;
     let mut summary = HistorySummary::default();
     for log in &history.clients {

@@ -15,7 +15,7 @@ use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
 use super::history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat};
 
-/// The kind of frame that a [`ModelClient`] received, with its decoded content.
+/// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReceivedFrame {
     /// The handshake succeeded, and the session is open on this connection.
@@ -35,7 +35,7 @@ pub enum ReceivedFrame {
 
 /// A sans-I/O ZooKeeper client that records a log for the history checker.
 #[derive(Debug, Default)]
-pub struct ModelClient {
+pub struct SansIoRecordingClient {
     log: ClientLog,
     timeout_ms: i32,
     session: i64,
@@ -53,10 +53,14 @@ pub struct ModelClient {
     missed_events: Option<Vec<(WatchEventType, String)>>,
 }
 
-impl ModelClient {
+impl SansIoRecordingClient {
     /// Creates a client without a session, which will request the given session timeout.
     pub fn new(name: String, timeout_ms: i32) -> Self {
-        ModelClient { log: ClientLog { name, entries: Vec::new() }, timeout_ms, ..ModelClient::default() }
+        SansIoRecordingClient {
+            log: ClientLog { name, entries: Vec::new() },
+            timeout_ms,
+            ..SansIoRecordingClient::default()
+        }
     }
 
     /// Returns the session id, or 0 if there is no session.

@@ -6,19 +6,19 @@
 
 use menagerie_core::wire::Zxid;
 
-use super::history::{ClientEvent, ClientRequest, ServiceHistory};
+use super::history::{ClientEvent, ClientRequest, ConsistencyCheckHistory};
 use super::replay::ReplayResult;
 use super::{HistorySummary, HistoryViolation, SyncGuarantee, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum TimelineEvent {
+enum RealTimeOrderEvent {
     /// The request with this index was sent. It sorts before an acknowledgement with the same timestamp, because the
     /// two may have happened in either order.
     Sent(usize),
     Acknowledged(Zxid),
 }
 
-struct OrderedRequest<'a> {
+struct ZxidOrderedRequest<'a> {
     client: &'a str,
     request: &'a ClientRequest,
     at: Zxid,
@@ -29,7 +29,7 @@ struct OrderedRequest<'a> {
 /// # Errors
 /// Returns the first violated invariant.
 pub fn check(
-    history: &ServiceHistory,
+    history: &ConsistencyCheckHistory,
     replay: &ReplayResult,
     guarantee: SyncGuarantee,
     summary: &mut HistorySummary,
@@ -46,18 +46,18 @@ pub fn check(
                 }
                 ClientEvent::Request { xid, request } if request.is_write() => {
                     if let Some((at, _)) = replay.writes.get(&(session, *xid)) {
-                        timeline.push((entry.at, TimelineEvent::Sent(requests.len())));
-                        requests.push(OrderedRequest { client: &log.name, request, at: *at });
+                        timeline.push((entry.at, RealTimeOrderEvent::Sent(requests.len())));
+                        requests.push(ZxidOrderedRequest { client: &log.name, request, at: *at });
                     }
                 }
                 ClientEvent::Response { xid, zxid, .. } => {
                     if guarantee == SyncGuarantee::Linearizable || replay.writes.contains_key(&(session, *xid)) {
-                        timeline.push((entry.at, TimelineEvent::Acknowledged(*zxid)));
+                        timeline.push((entry.at, RealTimeOrderEvent::Acknowledged(*zxid)));
                     }
                     if let Some((sent_at, request)) = syncs.remove(xid) {
                         summary.syncs += 1;
-                        timeline.push((sent_at, TimelineEvent::Sent(requests.len())));
-                        requests.push(OrderedRequest { client: &log.name, request, at: *zxid });
+                        timeline.push((sent_at, RealTimeOrderEvent::Sent(requests.len())));
+                        requests.push(ZxidOrderedRequest { client: &log.name, request, at: *zxid });
                     }
                 }
                 ClientEvent::Disconnected => syncs.clear(),
@@ -69,19 +69,19 @@ pub fn check(
     let mut acknowledged = Zxid::ZERO;
     for (_, event) in timeline {
         match event {
-            TimelineEvent::Acknowledged(zxid) => acknowledged = acknowledged.max(zxid),
-            TimelineEvent::Sent(ordered) => check_order(&requests[ordered], acknowledged, guarantee)?,
+            RealTimeOrderEvent::Acknowledged(zxid) => acknowledged = acknowledged.max(zxid),
+            RealTimeOrderEvent::Sent(ordered) => check_order(&requests[ordered], acknowledged, guarantee)?,
         }
     }
     Ok(())
 }
 
 fn check_order(
-    ordered: &OrderedRequest<'_>,
+    ordered: &ZxidOrderedRequest<'_>,
     acknowledged: Zxid,
     guarantee: SyncGuarantee,
 ) -> Result<(), HistoryViolation> {
-    let OrderedRequest { client, request, at } = ordered;
+    let ZxidOrderedRequest { client, request, at } = ordered;
     let is_sync = matches!(request, ClientRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());

@@ -9,7 +9,7 @@ use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESS
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientRequest, ClientResponse, ServiceHistory};
+use super::history::{ClientEvent, ClientRequest, ClientResponse, ConsistencyCheckHistory};
 use super::model::TreeModel;
 use super::{HistoryViolation, violation};
 
@@ -36,7 +36,9 @@ struct CompletedRead<'a> {
 }
 
 /// Collects all clients' requests, and their completed reads in zxid order.
-fn collect_requests(history: &ServiceHistory) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
+fn collect_requests(
+    history: &ConsistencyCheckHistory,
+) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
     let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
@@ -64,7 +66,7 @@ fn collect_requests(history: &ServiceHistory) -> (BTreeMap<RequestId, &ClientReq
 ///
 /// # Errors
 /// Returns the first violated invariant.
-pub fn replay(history: &ServiceHistory) -> Result<ReplayResult, HistoryViolation> {
+pub fn replay(history: &ConsistencyCheckHistory) -> Result<ReplayResult, HistoryViolation> {
     let (requests, reads) = collect_requests(history);
     let recorded_sessions: BTreeSet<i64> = requests.keys().map(|(session, _)| *session).collect();
     let mut replay = TxnReplayer { requests, recorded_sessions, ..TxnReplayer::default() };

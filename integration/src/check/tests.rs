@@ -62,7 +62,7 @@ fn event(at: u64, zxid: i64, kind: WatchEventType) -> ClientLogEntry {
 
 /// Returns a valid history. One client creates `/a` and sets it; another reads it with a watch, and again after the
 /// event.
-fn valid_history() -> ServiceHistory {
+fn valid_history() -> ConsistencyCheckHistory {
     let first = vec![
         connected(1, SESSION_1),
         request(2, 1, create_a(CreateMode::Persistent)),
@@ -87,11 +87,11 @@ fn valid_history() -> ServiceHistory {
         record(3, SESSION_1, 1, created("/a", false)),
         record(4, SESSION_1, 2, set("/a", 1)),
     ];
-    ServiceHistory { clients: vec![log("one", first), log("two", second)], committed }
+    ConsistencyCheckHistory { clients: vec![log("one", first), log("two", second)], committed }
 }
 
 #[track_caller]
-fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut ServiceHistory)) {
+fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut ConsistencyCheckHistory)) {
     let mut history = valid_history();
     corrupt(&mut history);
     match check(&history) {

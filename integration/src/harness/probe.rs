@@ -2,7 +2,7 @@
 //! lines omit values that always differ between servers (times and session ids) and include everything else, even
 //! zxids. They are only compared with each other; there is no model of the correct reply.
 //!
-//! [`compare`] runs one [`ProbeScript`] against both ZooKeeper and Menagerie.
+//! [`compare`] runs one [`ReplyComparisonScript`] against both ZooKeeper and Menagerie.
 
 use std::io;
 
@@ -24,19 +24,19 @@ use crate::TestResult;
 const SESSION_TIMEOUT_MS: i32 = 600_000;
 const SASL: i32 = OpCode::Sasl as i32;
 const NO_TOKEN: Bytes = Bytes::from_static(b"null");
-/// The `zoo.cfg` setting that allows the session timeout that a [`ProbeSession`] requests.
+/// The `zoo.cfg` setting that allows the session timeout that a [`ReplyComparisonSession`] requests.
 pub const LONG_SESSIONS: (&str, &str) = ("maxSessionTimeout", "600000");
 
 /// A raw session that sends one request at a time and formats each reply as a line.
 #[derive(Debug)]
-pub struct ProbeSession {
+pub struct ReplyComparisonSession {
     connection: RawConnection,
     session: i64,
     xid: i32,
     events: Vec<String>,
 }
 
-impl ProbeSession {
+impl ReplyComparisonSession {
     /// Opens a session at 127.0.0.1:`port`. It never pings, so it requests a ten-minute timeout, which
     /// `maxSessionTimeout` may reduce. The session is never closed explicitly.
     pub fn open(port: u16) -> io::Result<Self> {
@@ -46,7 +46,7 @@ impl ProbeSession {
     }
 
     /// Sends a request and formats the reply as the zxid, the error name and the body, or `closed` if the server closes
-    /// the connection instead. Watch events that arrive first are kept for [`ProbeSession::take_events`].
+    /// the connection instead. Watch events that arrive first are kept for [`ReplyComparisonSession::take_events`].
     pub fn send_raw(&mut self, xid: i32, op: i32, body: &impl Encode) -> io::Result<String> {
         self.connection.send_bytes(&raw::frame_with_header(&RequestHeader { xid, op }, |out| body.encode(out)))?;
         loop {
@@ -181,17 +181,17 @@ impl ProbeSession {
 
 /// A sequence of requests to one server. Each is recorded as a line of the form `label: reply`.
 #[derive(Debug)]
-pub struct ProbeScript {
+pub struct ReplyComparisonScript {
     port: u16,
-    probe: ProbeSession,
+    probe: ReplyComparisonSession,
     lines: Vec<String>,
 }
 
-impl ProbeScript {
+impl ReplyComparisonScript {
     /// Opens a session.
     pub fn new(server: &ServerProcess) -> TestResult<Self> {
         let port = server.port();
-        Ok(Self { port, probe: ProbeSession::open(port)?, lines: Vec::new() })
+        Ok(Self { port, probe: ReplyComparisonSession::open(port)?, lines: Vec::new() })
     }
 
     /// Returns the lines recorded so far.
@@ -203,7 +203,7 @@ impl ProbeScript {
     pub fn send(&mut self, label: &str, op: OpCode, body: &impl Encode) -> TestResult {
         let reply = self.probe.send_raw(self.lines.len() as i32 + 1, op.code(), body)?;
         if reply == "closed" {
-            self.probe = ProbeSession::open(self.port)?;
+            self.probe = ReplyComparisonSession::open(self.port)?;
         }
         self.lines.push(format!("{label}: {reply}"));
         Ok(())
@@ -226,7 +226,7 @@ impl ProbeScript {
         Ok(())
     }
 
-    /// Authenticates with SASL. A rejection is handled as in [`ProbeScript::authenticate`].
+    /// Authenticates with SASL. A rejection is handled as in [`ReplyComparisonScript::authenticate`].
     pub fn sasl_login(&mut self, user: &str, password: &'static str) -> TestResult {
         let reply = self.probe.sasl_login(user, password)?;
         let label = format!("log in {user} {password}");
@@ -275,7 +275,7 @@ impl ProbeScript {
     }
 
     fn expect_close(&mut self, label: &str, reply: &str) -> TestResult {
-        let next = ProbeSession::open(self.port)?;
+        let next = ReplyComparisonSession::open(self.port)?;
         std::mem::replace(&mut self.probe, next).connection.wait_for_hang_up()?;
         self.lines.push(format!("{label}: {reply}, then closed"));
         Ok(())
@@ -287,11 +287,14 @@ impl ProbeScript {
 ///
 /// # Panics
 /// Panics if any reply differs between the servers.
-pub fn compare(settings: &[(&str, &str)], script: impl Fn(&mut ProbeScript) -> TestResult) -> TestResult<Vec<String>> {
+pub fn compare(
+    settings: &[(&str, &str)],
+    script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
+) -> TestResult<Vec<String>> {
     let settings: Vec<_> = settings.iter().copied().chain([LONG_SESSIONS]).collect();
     let run = |software: ServerSoftware| -> TestResult<Vec<String>> {
         let server = ServerProcess::start_with(software, &settings)?;
-        let mut steps = ProbeScript::new(&server)?;
+        let mut steps = ReplyComparisonScript::new(&server)?;
         script(&mut steps).map_err(|error| format!("after {:#?}: {error}\n{}", steps.lines, server.log_tail()))?;
         Ok(steps.lines)
     };

@@ -10,7 +10,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_recipes::{Error, FencedMulti, HeldResource};
 
 use super::failure::{ScenarioFailure, ScenarioResult, tolerate};
-use super::history::{HistoryEvent, HistoryRecorder, lock};
+use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder, lock};
 use super::hold::record_hold;
 
 /// The history subject under which the simulation announces that the fault phase is over.
@@ -28,7 +28,7 @@ pub struct RecipeActor {
     /// An unbound handle, so that recipes continue after a session expiry.
     pub client: Client,
     /// The history that this actor records in.
-    pub journal: HistoryRecorder,
+    pub journal: RecipeHistoryRecorder,
     /// True in the settle phase, which follows the faults. [`RecipeActor::maybe_cancel`] then never cancels.
     pub is_settling: bool,
     /// The session in which the current step began, if the runner calls [`RecipeActor::begin_step`].
@@ -44,7 +44,13 @@ pub fn fence_path(resource: &str) -> String {
 
 impl RecipeActor {
     /// Creates an actor that starts in the fault phase, in which its calls are cancelled at random.
-    pub fn new(number: usize, actors: usize, client: Client, journal: HistoryRecorder, rng: fastrand::Rng) -> Self {
+    pub fn new(
+        number: usize,
+        actors: usize,
+        client: Client,
+        journal: RecipeHistoryRecorder,
+        rng: fastrand::Rng,
+    ) -> Self {
         RecipeActor {
             number,
             actors,
@@ -153,11 +159,13 @@ impl RecipeActor {
         call: impl Future<Output = Result<T, Error>>,
         result: impl FnOnce(&T) -> Option<i64>,
     ) -> ScenarioResult<T> {
-        self.journal.record(subject, HistoryEvent::Invoked { id, value });
+        self.journal.record(subject, RecipeHistoryEvent::Invoked { id, value });
         let outcome = call.await.map_err(|error| self.classify_write_error(error));
         match outcome.as_ref().map(result) {
-            Ok(Some(value)) => self.journal.record(subject, HistoryEvent::Done { id, value }),
-            Ok(None) | Err(ScenarioFailure::Aborted(_)) => self.journal.record(subject, HistoryEvent::Failed { id }),
+            Ok(Some(value)) => self.journal.record(subject, RecipeHistoryEvent::Done { id, value }),
+            Ok(None) | Err(ScenarioFailure::Aborted(_)) => {
+                self.journal.record(subject, RecipeHistoryEvent::Failed { id })
+            }
             Err(_) => {}
         }
         outcome
@@ -202,7 +210,7 @@ impl RecipeActor {
         let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
         for outcome in tolerate(self.maybe_cancel(60, write).await)?.into_iter().flatten() {
             if let MultiOutcome::Set { stat } = outcome {
-                self.journal.record(resource, HistoryEvent::Wrote { version: i64::from(stat.version), token });
+                self.journal.record(resource, RecipeHistoryEvent::Wrote { version: i64::from(stat.version), token });
             }
         }
         Ok(())

@@ -21,21 +21,21 @@ pub const SESSION_ENDED: &str = "session-ended";
 
 /// One entry of the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HistoryLine {
-    /// The time of recording in nanoseconds, from [`HistoryRecorder::now`].
+pub struct RecipeHistoryLine {
+    /// The time of recording in nanoseconds, from [`RecipeHistoryRecorder::now`].
     pub at: i64,
     /// The client that recorded it. A restarted client has a new name.
     pub client: String,
     /// The subject, such as `lock` or `queue/17`.
     pub subject: String,
     /// The event.
-    pub event: HistoryEvent,
+    pub event: RecipeHistoryEvent,
 }
 
-/// A recorded event. An `id` from [`HistoryRecorder::id`] links the events of one hold or one call.
+/// A recorded event. An `id` from [`RecipeHistoryRecorder::id`] links the events of one hold or one call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum HistoryEvent {
+pub enum RecipeHistoryEvent {
     /// The client holds `share` units of the subject under the fencing `token`, guaranteed up to the time `until`.
     Held { id: i64, token: i64, share: i64, until: i64 },
     /// The hold with this `id` belongs to the ZooKeeper session `session`.
@@ -54,7 +54,7 @@ pub enum HistoryEvent {
     Wrote { version: i64, token: i64 },
     /// The client read `value` at `position`, for example at an offset of a topic.
     Found { position: i64, value: i64 },
-    /// A statement that other actors can query during the run with [`HistoryRecorder::facts`].
+    /// A statement that other actors can query during the run with [`RecipeHistoryRecorder::facts`].
     Fact(String),
     /// The client shuts down and closes its session, which ends its holds.
     Shutdown,
@@ -70,68 +70,68 @@ pub enum HistoryEvent {
     Violation(String),
 }
 
-impl fmt::Display for HistoryEvent {
+impl fmt::Display for RecipeHistoryEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            HistoryEvent::Held { id, token, share, until } => write!(f, "held {id} {token} {share} {until}"),
-            HistoryEvent::Valid { id, until } => write!(f, "valid {id} {until}"),
-            HistoryEvent::Ended { id, at } => write!(f, "ended {id} {at}"),
-            HistoryEvent::Invoked { id, value } => write!(f, "asked {id} {value}"),
-            HistoryEvent::Done { id, value } => write!(f, "done {id} {value}"),
-            HistoryEvent::Wrote { version, token } => write!(f, "wrote {version} {token}"),
-            HistoryEvent::Found { position, value } => write!(f, "found {position} {value}"),
-            HistoryEvent::Session { id, session } => write!(f, "session {id} {session}"),
-            HistoryEvent::Failed { id } => write!(f, "failed {id}"),
-            HistoryEvent::Shutdown => f.write_str("over"),
-            HistoryEvent::StepStarted => f.write_str("begins"),
-            HistoryEvent::Paused => f.write_str("paused"),
-            HistoryEvent::Resumed => f.write_str("resumed"),
+            RecipeHistoryEvent::Held { id, token, share, until } => write!(f, "held {id} {token} {share} {until}"),
+            RecipeHistoryEvent::Valid { id, until } => write!(f, "valid {id} {until}"),
+            RecipeHistoryEvent::Ended { id, at } => write!(f, "ended {id} {at}"),
+            RecipeHistoryEvent::Invoked { id, value } => write!(f, "asked {id} {value}"),
+            RecipeHistoryEvent::Done { id, value } => write!(f, "done {id} {value}"),
+            RecipeHistoryEvent::Wrote { version, token } => write!(f, "wrote {version} {token}"),
+            RecipeHistoryEvent::Found { position, value } => write!(f, "found {position} {value}"),
+            RecipeHistoryEvent::Session { id, session } => write!(f, "session {id} {session}"),
+            RecipeHistoryEvent::Failed { id } => write!(f, "failed {id}"),
+            RecipeHistoryEvent::Shutdown => f.write_str("over"),
+            RecipeHistoryEvent::StepStarted => f.write_str("begins"),
+            RecipeHistoryEvent::Paused => f.write_str("paused"),
+            RecipeHistoryEvent::Resumed => f.write_str("resumed"),
             // A newline would split the entry.
-            HistoryEvent::Fact(text) => write!(f, "fact {}", text.replace('\n', " / ")),
-            HistoryEvent::Note(text) => write!(f, "note {}", text.replace('\n', " / ")),
-            HistoryEvent::Violation(text) => write!(f, "wrong {}", text.replace('\n', " / ")),
+            RecipeHistoryEvent::Fact(text) => write!(f, "fact {}", text.replace('\n', " / ")),
+            RecipeHistoryEvent::Note(text) => write!(f, "note {}", text.replace('\n', " / ")),
+            RecipeHistoryEvent::Violation(text) => write!(f, "wrong {}", text.replace('\n', " / ")),
         }
     }
 }
 
-impl FromStr for HistoryEvent {
+impl FromStr for RecipeHistoryEvent {
     type Err = io::Error;
 
     fn from_str(text: &str) -> io::Result<Self> {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         match word {
-            "fact" => return Ok(HistoryEvent::Fact(rest.to_owned())),
-            "note" => return Ok(HistoryEvent::Note(rest.to_owned())),
-            "wrong" => return Ok(HistoryEvent::Violation(rest.to_owned())),
+            "fact" => return Ok(RecipeHistoryEvent::Fact(rest.to_owned())),
+            "note" => return Ok(RecipeHistoryEvent::Note(rest.to_owned())),
+            "wrong" => return Ok(RecipeHistoryEvent::Violation(rest.to_owned())),
             _ => {}
         }
         let numbers: Result<Vec<i64>, _> = rest.split_whitespace().map(str::parse).collect();
         Ok(match (word, numbers.map_err(io::Error::other)?.as_slice()) {
-            ("held", &[id, token, share, until]) => HistoryEvent::Held { id, token, share, until },
-            ("valid", &[id, until]) => HistoryEvent::Valid { id, until },
-            ("ended", &[id, at]) => HistoryEvent::Ended { id, at },
-            ("asked", &[id, value]) => HistoryEvent::Invoked { id, value },
-            ("done", &[id, value]) => HistoryEvent::Done { id, value },
-            ("wrote", &[version, token]) => HistoryEvent::Wrote { version, token },
-            ("found", &[position, value]) => HistoryEvent::Found { position, value },
-            ("session", &[id, session]) => HistoryEvent::Session { id, session },
-            ("failed", &[id]) => HistoryEvent::Failed { id },
-            ("over", []) => HistoryEvent::Shutdown,
-            ("begins", []) => HistoryEvent::StepStarted,
-            ("paused", []) => HistoryEvent::Paused,
-            ("resumed", []) => HistoryEvent::Resumed,
+            ("held", &[id, token, share, until]) => RecipeHistoryEvent::Held { id, token, share, until },
+            ("valid", &[id, until]) => RecipeHistoryEvent::Valid { id, until },
+            ("ended", &[id, at]) => RecipeHistoryEvent::Ended { id, at },
+            ("asked", &[id, value]) => RecipeHistoryEvent::Invoked { id, value },
+            ("done", &[id, value]) => RecipeHistoryEvent::Done { id, value },
+            ("wrote", &[version, token]) => RecipeHistoryEvent::Wrote { version, token },
+            ("found", &[position, value]) => RecipeHistoryEvent::Found { position, value },
+            ("session", &[id, session]) => RecipeHistoryEvent::Session { id, session },
+            ("failed", &[id]) => RecipeHistoryEvent::Failed { id },
+            ("over", []) => RecipeHistoryEvent::Shutdown,
+            ("begins", []) => RecipeHistoryEvent::StepStarted,
+            ("paused", []) => RecipeHistoryEvent::Paused,
+            ("resumed", []) => RecipeHistoryEvent::Resumed,
             _ => return Err(io::Error::other(format!("invalid history event: {text:?}"))),
         })
     }
 }
 
-impl fmt::Display for HistoryLine {
+impl fmt::Display for RecipeHistoryLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {} {}", self.at, self.client, self.subject, self.event)
     }
 }
 
-impl FromStr for HistoryLine {
+impl FromStr for RecipeHistoryLine {
     type Err = io::Error;
 
     fn from_str(line: &str) -> io::Result<Self> {
@@ -142,29 +142,29 @@ impl FromStr for HistoryLine {
             return Err(io::Error::other(format!("invalid history line: {line:?}")));
         };
         let at = at.parse().map_err(io::Error::other)?;
-        Ok(HistoryLine { at, client: client.to_owned(), subject: subject.to_owned(), event: event.parse()? })
+        Ok(RecipeHistoryLine { at, client: client.to_owned(), subject: subject.to_owned(), event: event.parse()? })
     }
 }
 
 /// One client's handle to the history. Clones record under the same name.
 #[derive(Clone, Debug)]
-pub struct HistoryRecorder {
-    store: Arc<HistoryStore>,
+pub struct RecipeHistoryRecorder {
+    store: Arc<RecipeHistoryStore>,
     client: String,
 }
 
 #[derive(Debug)]
-struct HistoryStore {
-    backend: HistoryBackend,
+struct RecipeHistoryStore {
+    backend: RecipeHistoryBackend,
     next_id: AtomicI64,
     /// The text of each `Fact` event, by subject and in the order of recording.
     facts: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Debug)]
-enum HistoryBackend {
-    File { writer: File, reader: Mutex<HistoryFileReader> },
-    Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<HistoryLine>> },
+enum RecipeHistoryBackend {
+    File { writer: File, reader: Mutex<RecipeHistoryFileReader> },
+    Memory { start: Instant, last_time: AtomicI64, lines: Mutex<Vec<RecipeHistoryLine>> },
 }
 
 /// Locks a mutex, ignoring poison: the runners report panics separately.
@@ -178,12 +178,12 @@ fn abort(error: &io::Error) -> ! {
     std::process::exit(3)
 }
 
-impl HistoryRecorder {
+impl RecipeHistoryRecorder {
     /// Opens or creates the history file in `folder`. Each `process` gets its own range of ids.
     pub fn open(folder: &Path, client: &str, process: u32) -> io::Result<Self> {
         let writer = File::options().create(true).append(true).open(folder.join(FILE))?;
         Ok(Self::new(
-            HistoryBackend::File { writer, reader: Mutex::new(HistoryFileReader::open(folder)?) },
+            RecipeHistoryBackend::File { writer, reader: Mutex::new(RecipeHistoryFileReader::open(folder)?) },
             client,
             process,
         ))
@@ -192,25 +192,25 @@ impl HistoryRecorder {
     /// Creates an in-memory history on tokio's clock, which the simulation pauses.
     pub fn simulated() -> Self {
         let (last_time, lines) = Default::default();
-        Self::new(HistoryBackend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
+        Self::new(RecipeHistoryBackend::Memory { start: Instant::now(), last_time, lines }, "simulation", 0)
     }
 
-    fn new(backend: HistoryBackend, client: &str, process: u32) -> Self {
+    fn new(backend: RecipeHistoryBackend, client: &str, process: u32) -> Self {
         let next_id = AtomicI64::new(i64::from(process) * 1_000_000 + 1);
-        HistoryRecorder {
-            store: Arc::new(HistoryStore { backend, next_id, facts: Mutex::default() }),
+        RecipeHistoryRecorder {
+            store: Arc::new(RecipeHistoryStore { backend, next_id, facts: Mutex::default() }),
             client: client.to_owned(),
         }
     }
 
     /// Returns a handle for another client in this process.
     pub fn for_client(&self, client: String) -> Self {
-        HistoryRecorder { client, ..self.clone() }
+        RecipeHistoryRecorder { client, ..self.clone() }
     }
 
     /// Returns whether this is the simulation, in which all actors share one thread and are never killed.
     pub fn is_simulated(&self) -> bool {
-        matches!(self.store.backend, HistoryBackend::Memory { .. })
+        matches!(self.store.backend, RecipeHistoryBackend::Memory { .. })
     }
 
     /// Returns a positive number that is unique across all processes.
@@ -221,33 +221,34 @@ impl HistoryRecorder {
     /// Returns the time in nanoseconds. In the simulation each call returns a higher value, so that events at the
     /// same virtual instant keep their order.
     pub fn now(&self) -> i64 {
-        let HistoryBackend::Memory { start, last_time, .. } = &self.store.backend else { return clock::now() };
+        let RecipeHistoryBackend::Memory { start, last_time, .. } = &self.store.backend else { return clock::now() };
         last_time.fetch_max(start.elapsed().as_nanos() as i64, Ordering::Relaxed);
         last_time.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Appends an event. Exits the process if the file cannot be written.
-    pub fn record(&self, subject: &str, event: HistoryEvent) {
-        let line = HistoryLine { at: self.now(), client: self.client.clone(), subject: subject.to_owned(), event };
+    pub fn record(&self, subject: &str, event: RecipeHistoryEvent) {
+        let line =
+            RecipeHistoryLine { at: self.now(), client: self.client.clone(), subject: subject.to_owned(), event };
         match &self.store.backend {
-            HistoryBackend::File { writer, .. } => {
+            RecipeHistoryBackend::File { writer, .. } => {
                 (&*writer).write_all(format!("{line}\n").as_bytes()).unwrap_or_else(|error| abort(&error));
             }
-            HistoryBackend::Memory { lines, .. } => {
+            RecipeHistoryBackend::Memory { lines, .. } => {
                 self.index(&line);
                 lock(lines).push(line);
             }
         }
     }
 
-    /// Appends a [`HistoryEvent::Fact`].
+    /// Appends a [`RecipeHistoryEvent::Fact`].
     pub fn record_fact(&self, subject: &str, fact: impl fmt::Display) {
-        self.record(subject, HistoryEvent::Fact(fact.to_string()));
+        self.record(subject, RecipeHistoryEvent::Fact(fact.to_string()));
     }
 
     /// Returns the facts that any client has recorded on `subject` so far, oldest first.
     pub fn facts(&self, subject: &str) -> Vec<String> {
-        if let HistoryBackend::File { reader, .. } = &self.store.backend {
+        if let RecipeHistoryBackend::File { reader, .. } = &self.store.backend {
             // The lock is held while indexing, so that no other thread answers from an incomplete index.
             let mut reader = lock(reader);
             for line in reader.next_lines_with(" fact ").unwrap_or_else(|error| abort(&error)) {
@@ -262,14 +263,15 @@ impl HistoryRecorder {
         self.facts(subject).contains(&fact.to_string())
     }
 
-    /// Returns the lines of a simulated history, starting at index `from`. Use a [`HistoryFileReader`] for a file.
-    pub fn simulated_lines(&self, from: usize) -> Vec<HistoryLine> {
-        let HistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
+    /// Returns the lines of a simulated history, starting at index `from`. Use a [`RecipeHistoryFileReader`] for a
+    /// file.
+    pub fn simulated_lines(&self, from: usize) -> Vec<RecipeHistoryLine> {
+        let RecipeHistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
         lock(lines).iter().skip(from).cloned().collect()
     }
 
-    fn index(&self, line: &HistoryLine) {
-        if let HistoryEvent::Fact(fact) = &line.event {
+    fn index(&self, line: &RecipeHistoryLine) {
+        if let RecipeHistoryEvent::Fact(fact) = &line.event {
             lock(&self.store.facts).entry(line.subject.clone()).or_default().push(fact.clone());
         }
     }
@@ -277,25 +279,25 @@ impl HistoryRecorder {
 
 /// Reads the history file while other processes append to it.
 #[derive(Debug)]
-pub struct HistoryFileReader {
+pub struct RecipeHistoryFileReader {
     file: File,
     /// The start of a line whose end has not been read yet.
     partial: String,
 }
 
-impl HistoryFileReader {
+impl RecipeHistoryFileReader {
     /// Opens the existing history file in `folder`.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        Ok(HistoryFileReader { file: File::open(folder.join(FILE))?, partial: String::new() })
+        Ok(RecipeHistoryFileReader { file: File::open(folder.join(FILE))?, partial: String::new() })
     }
 
     /// Returns the lines appended since the last call.
-    pub fn next_lines(&mut self) -> io::Result<Vec<HistoryLine>> {
+    pub fn next_lines(&mut self) -> io::Result<Vec<RecipeHistoryLine>> {
         self.next_lines_with("")
     }
 
     /// Returns the new lines that contain `text`, and skips the others without parsing them.
-    fn next_lines_with(&mut self, text: &str) -> io::Result<Vec<HistoryLine>> {
+    fn next_lines_with(&mut self, text: &str) -> io::Result<Vec<RecipeHistoryLine>> {
         self.file.read_to_string(&mut self.partial)?;
         let Some((complete, partial)) = self.partial.rsplit_once('\n') else { return Ok(Vec::new()) };
         let lines = complete.lines().filter(|line| line.contains(text)).map(str::parse).collect::<io::Result<_>>()?;
@@ -312,26 +314,26 @@ mod tests {
     #[test]
     fn every_event_round_trips_through_the_file() {
         let events = [
-            HistoryEvent::Held { id: 1, token: 2, share: 3, until: 4 },
-            HistoryEvent::Valid { id: 1, until: -2 },
-            HistoryEvent::Ended { id: 1, at: 2 },
-            HistoryEvent::Invoked { id: 1, value: 2 },
-            HistoryEvent::Done { id: 1, value: 2 },
-            HistoryEvent::Wrote { version: 1, token: 2 },
-            HistoryEvent::Found { position: 1, value: 2 },
-            HistoryEvent::Session { id: 1, session: 2 },
-            HistoryEvent::Failed { id: 1 },
-            HistoryEvent::Fact("a b".to_owned()),
-            HistoryEvent::Shutdown,
-            HistoryEvent::StepStarted,
-            HistoryEvent::Paused,
-            HistoryEvent::Resumed,
-            HistoryEvent::Note("kill -9".to_owned()),
-            HistoryEvent::Violation("two of them: a b".to_owned()),
+            RecipeHistoryEvent::Held { id: 1, token: 2, share: 3, until: 4 },
+            RecipeHistoryEvent::Valid { id: 1, until: -2 },
+            RecipeHistoryEvent::Ended { id: 1, at: 2 },
+            RecipeHistoryEvent::Invoked { id: 1, value: 2 },
+            RecipeHistoryEvent::Done { id: 1, value: 2 },
+            RecipeHistoryEvent::Wrote { version: 1, token: 2 },
+            RecipeHistoryEvent::Found { position: 1, value: 2 },
+            RecipeHistoryEvent::Session { id: 1, session: 2 },
+            RecipeHistoryEvent::Failed { id: 1 },
+            RecipeHistoryEvent::Fact("a b".to_owned()),
+            RecipeHistoryEvent::Shutdown,
+            RecipeHistoryEvent::StepStarted,
+            RecipeHistoryEvent::Paused,
+            RecipeHistoryEvent::Resumed,
+            RecipeHistoryEvent::Note("kill -9".to_owned()),
+            RecipeHistoryEvent::Violation("two of them: a b".to_owned()),
         ];
         let folder = tempfile::tempdir().unwrap();
-        let journal = HistoryRecorder::open(folder.path(), "1.1/2.3", 7).unwrap();
-        let mut reader = HistoryFileReader::open(folder.path()).unwrap();
+        let journal = RecipeHistoryRecorder::open(folder.path(), "1.1/2.3", 7).unwrap();
+        let mut reader = RecipeHistoryFileReader::open(folder.path()).unwrap();
         for event in events.clone() {
             journal.record("queue/17", event);
         }
@@ -340,9 +342,9 @@ mod tests {
         assert_eq!(read.into_iter().map(|line| line.event).collect::<Vec<_>>(), events);
         assert_eq!(reader.next_lines().unwrap(), []);
         assert_eq!(journal.id(), 7_000_001);
-        assert_eq!(HistoryRecorder::open(folder.path(), "other", 8).unwrap().facts("queue/17"), ["a b"]);
+        assert_eq!(RecipeHistoryRecorder::open(folder.path(), "other", 8).unwrap().facts("queue/17"), ["a b"]);
         for text in ["", "1 a", "1 a b", "x a b over", "1 a b held 1", "1 a b over 1"] {
-            assert!(text.parse::<HistoryLine>().is_err(), "{text}");
+            assert!(text.parse::<RecipeHistoryLine>().is_err(), "{text}");
         }
     }
 }

@@ -9,7 +9,7 @@ use menagerie_recipes::{HeldResource, LossReason, LossSignal};
 use tokio::time::Instant;
 
 use super::clock;
-use super::history::{HistoryEvent, HistoryRecorder};
+use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 
 /// The interval at which a holder records its guard's new deadline.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ impl RecordableGuard for LeaderContext {
 /// With real processes, the checker assumes that the resource is held until the last deadline that its guard reported.
 /// The simulation knows when sessions end, so there a hold has no deadline and lasts at most as long as its session.
 pub async fn record_hold<T>(
-    journal: &HistoryRecorder,
+    journal: &RecipeHistoryRecorder,
     resource: &str,
     share: i64,
     guard: &dyn RecordableGuard,
@@ -69,8 +69,8 @@ pub async fn record_hold<T>(
     let mut hold = HoldRecordGuard { journal, resource, guard, id: journal.id(), last_valid: None };
     let (id, (token, client)) = (hold.id, guard.owner());
     if let Some(until) = hold.refresh().or(journal.is_simulated().then_some(0)) {
-        journal.record(resource, HistoryEvent::Held { id, token, share, until });
-        journal.record(resource, HistoryEvent::Session { id, session: client.session_id() });
+        journal.record(resource, RecipeHistoryEvent::Held { id, token, share, until });
+        journal.record(resource, RecipeHistoryEvent::Session { id, session: client.session_id() });
     }
     let mut work = pin!(work);
     loop {
@@ -83,7 +83,7 @@ pub async fn record_hold<T>(
             }
             () = tokio::time::sleep(REFRESH_INTERVAL) => {
                 if let Some(until) = hold.refresh() {
-                    journal.record(resource, HistoryEvent::Valid { id, until });
+                    journal.record(resource, RecipeHistoryEvent::Valid { id, until });
                 }
             }
         }
@@ -92,7 +92,7 @@ pub async fn record_hold<T>(
 
 /// A guard that records the end of a hold in the history when it is dropped.
 struct HoldRecordGuard<'a> {
-    journal: &'a HistoryRecorder,
+    journal: &'a RecipeHistoryRecorder,
     resource: &'a str,
     guard: &'a dyn RecordableGuard,
     id: i64,
@@ -123,6 +123,6 @@ impl Drop for HoldRecordGuard<'_> {
             // Another client may have acquired the resource at any time since the last check.
             Some(_) => last_valid,
         };
-        self.journal.record(self.resource, HistoryEvent::Ended { id: self.id, at });
+        self.journal.record(self.resource, RecipeHistoryEvent::Ended { id: self.id, at });
     }
 }

@@ -6,7 +6,7 @@ use super::actor::RecipeActor;
 use super::check::commits::CommittedState;
 use super::check::{RecipeHistory, RecipeViolation};
 use super::failure::ScenarioResult;
-use super::history::HistoryEvent;
+use super::history::RecipeHistoryEvent;
 
 /// A workload for one recipe, and its invariants.
 ///
@@ -34,7 +34,7 @@ pub trait RecipeScenario: Send + Sync {
 
     /// Checks the history, and returns the number of successful operations.
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
-        Ok(history.about(self.name()).filter(|line| matches!(line.event, HistoryEvent::Done { .. })).count())
+        Ok(history.about(self.name()).filter(|line| matches!(line.event, RecipeHistoryEvent::Done { .. })).count())
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::Session;
+use crate::session::RunnerSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
 
@@ -21,7 +21,7 @@ const MAX_PENDING_SIGNALS: usize = 16;
 
 /// The options of `cron`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CronOptions {
+pub(crate) struct CronCliOptions {
     /// The znode of the schedule
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -66,7 +66,7 @@ fn expression(text: &str) -> Result<String, Error> {
     Schedule::at("/schedule", text).map(|_| text.to_owned())
 }
 
-impl CronOptions {
+impl CronCliOptions {
     fn schedule(&self) -> Result<Schedule, Error> {
         let overlap = match self.overlap {
             OverlapOption::Forbid => Overlap::Forbid,
@@ -85,7 +85,7 @@ impl CronOptions {
     }
 }
 
-pub(crate) async fn cron(options: &CronOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn cron(options: &CronCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let schedule = options.schedule()?.on(&session.client);
     let forwarded = broadcast::Sender::new(MAX_PENDING_SIGNALS);
     let (shutdown, mut requested) = watch::channel(());
@@ -106,8 +106,8 @@ pub(crate) async fn cron(options: &CronOptions, session: &Session, signals: &mut
 }
 
 async fn run_tick(
-    options: &CronOptions,
-    session: &Session,
+    options: &CronCliOptions,
+    session: &RunnerSession,
     tick: Tick,
     signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

@@ -15,10 +15,10 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::RunCliError;
-use crate::processes::Processes;
-use crate::session::StopDeadline;
+use crate::processes::ProcfsProcessList;
+use crate::session::CommandStopDeadline;
 use crate::signals::{Signals, is_shutdown};
-use crate::watchdog::{Watchdog, pid_of};
+use crate::watchdog::{ProcessGroupWatchdog, pid_of};
 
 /// The time between SIGTERM and SIGKILL for a command that is replaced, is cancelled or has timed out.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ impl CommandLine {
 pub(crate) struct RunningCommand {
     child: Child,
     pid: Pid,
-    watchdog: Watchdog,
+    watchdog: ProcessGroupWatchdog,
     started: Instant,
     /// The process groups that the command's descendants have created. Updated only when the job is being stopped.
     nested: Vec<Pid>,
@@ -90,7 +90,7 @@ pub(crate) struct RunningCommand {
 impl RunningCommand {
     pub(crate) async fn start(mut command: Command) -> Result<Self, RunCliError> {
         let started = Instant::now();
-        let watchdog = Watchdog::start().await.map_err(RunCliError::io("start the watchdog process"))?;
+        let watchdog = ProcessGroupWatchdog::start().await.map_err(RunCliError::io("start the watchdog process"))?;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
         let child = spawned.map_err(|source| RunCliError::Spawn { program, source })?;
@@ -136,8 +136,12 @@ impl RunningCommand {
     }
 
     /// Returns a list that includes all processes of the job.
-    fn processes(&self) -> Processes {
-        if self.started.elapsed() < MAX_SHORT_RUN { Processes::since(self.watchdog.pid) } else { Processes::all() }
+    fn processes(&self) -> ProcfsProcessList {
+        if self.started.elapsed() < MAX_SHORT_RUN {
+            ProcfsProcessList::since(self.watchdog.pid)
+        } else {
+            ProcfsProcessList::all()
+        }
     }
 
     /// Sends `signal` to the command and its children.
@@ -201,16 +205,16 @@ impl RunningCommand {
     pub(crate) async fn supervise(
         &mut self,
         signals: &mut Signals,
-        doubt: impl Future<Output = StopDeadline>,
-    ) -> Result<JobEnd, RunCliError> {
+        doubt: impl Future<Output = CommandStopDeadline>,
+    ) -> Result<CommandOutcome, RunCliError> {
         let doubt = tokio::select! {
             biased;
             doubt = doubt => doubt,
-            status = self.forward_signals(signals) => return status.map(JobEnd::Exited),
+            status = self.forward_signals(signals) => return status.map(CommandOutcome::Exited),
         };
         let was_shutting_down = self.is_shutting_down;
         self.stop(doubt.kill_at).await;
-        Ok(JobEnd::Stopped { reason: doubt.reason, was_shutting_down })
+        Ok(CommandOutcome::Stopped { reason: doubt.reason, was_shutting_down })
     }
 }
 
@@ -220,7 +224,7 @@ impl Drop for RunningCommand {
     }
 }
 
-pub(crate) enum JobEnd {
+pub(crate) enum CommandOutcome {
     Exited(ExitStatus),
     /// The runner stopped the command. `was_shutting_down` is true if it had forwarded a shutdown signal before.
     Stopped {

@@ -8,8 +8,8 @@ use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
 use crate::error::{EXIT_NOT_ACQUIRED, Outcome, RunCliError, exit_code};
-use crate::job::{CommandLine, JobEnd, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
-use crate::session::Session;
+use crate::job::{CommandLine, CommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
+use crate::session::RunnerSession;
 use crate::signals::Signals;
 use crate::values;
 
@@ -18,7 +18,7 @@ type Guard = Box<dyn Deref<Target = HeldResource>>;
 
 /// The options of `lock`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LockOptions {
+pub(crate) struct LockCliOptions {
     /// The znode of the lock
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -53,7 +53,7 @@ pub(crate) struct LockOptions {
 
 /// The options of `leader`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LeaderOptions {
+pub(crate) struct LeaderCliOptions {
     /// The znode of the election
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -66,7 +66,7 @@ pub(crate) struct LeaderOptions {
     command: CommandLine,
 }
 
-impl LockOptions {
+impl LockCliOptions {
     /// Acquires the lock. Returns `None` if it is not free and waiting is not allowed.
     async fn acquire(&self, client: &Client) -> Result<Option<Guard>, Error> {
         // The builders have the same methods, but no common trait.
@@ -98,7 +98,7 @@ impl LockOptions {
     }
 }
 
-pub(crate) async fn lock(options: &LockOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn lock(options: &LockCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
         Ok(Some(guard)) => guard,
         Ok(None) => return Ok(options.give_up(&format!("{} is held by another process", options.path))),
@@ -106,26 +106,26 @@ pub(crate) async fn lock(options: &LockOptions, session: &Session, signals: &mut
         Err(error) => return Err(error.into()),
     };
     match run_holding(&guard, &options.path, &options.command, session, signals).await? {
-        JobEnd::Exited(status) => {
+        CommandOutcome::Exited(status) => {
             // Closing the session before the guard is dropped releases the lock without a separate write.
             session.close().await;
             Ok(exit_code(status))
         }
-        JobEnd::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
+        CommandOutcome::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
     }
 }
 
-pub(crate) async fn leader(options: &LeaderOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn leader(options: &LeaderCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let id = options.id.clone().unwrap_or_else(values::process_name);
     loop {
         let campaign = Election::campaign(&options.path, &id).on(&session.client).loss_policy(LossPolicy::Expired);
         let guard = signals.unless_interrupted(campaign.into_future()).await??;
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
-            JobEnd::Exited(status) => return Ok(exit_code(status)),
-            JobEnd::Stopped { reason, was_shutting_down: true } => {
+            CommandOutcome::Exited(status) => return Ok(exit_code(status)),
+            CommandOutcome::Stopped { reason, was_shutting_down: true } => {
                 return Err(RunCliError::Lost { path: options.path.clone(), reason });
             }
-            JobEnd::Stopped { reason, was_shutting_down: false } => {
+            CommandOutcome::Stopped { reason, was_shutting_down: false } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
             }
         }
@@ -137,9 +137,9 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &CommandLine,
-    session: &Session,
+    session: &RunnerSession,
     signals: &mut Signals,
-) -> Result<JobEnd, RunCliError> {
+) -> Result<CommandOutcome, RunCliError> {
     let confirmed = async {
         tokio::select! {
             biased;
@@ -148,16 +148,16 @@ async fn run_holding(
         }
     };
     if let Some(loss) = signals.unless_interrupted(confirmed).await? {
-        return Ok(JobEnd::Stopped { reason: loss.to_string(), was_shutting_down: false });
+        return Ok(CommandOutcome::Stopped { reason: loss.to_string(), was_shutting_down: false });
     }
     let mut command = command.build();
     command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
     let mut job = RunningCommand::start(command).await?;
     Ok(match job.supervise(signals, session.doubt_or(held.lost())).await? {
         // After a pause of this process, the command's exit can be noticed before the loss.
-        JobEnd::Exited(_) if !held.is_valid() => {
+        CommandOutcome::Exited(_) if !held.is_valid() => {
             let reason = held.lost().loss().unwrap_or(LossReason::DeadlinePassed).to_string();
-            JobEnd::Stopped { reason, was_shutting_down: job.is_shutting_down() }
+            CommandOutcome::Stopped { reason, was_shutting_down: job.is_shutting_down() }
         }
         end => end,
     })

@@ -2,7 +2,7 @@
 
 use rustix::process::Pid;
 
-struct Process {
+struct ProcfsProcess {
     pid: i32,
     parent: i32,
     group: i32,
@@ -10,9 +10,9 @@ struct Process {
 }
 
 /// A list of live processes.
-pub(crate) struct Processes(Vec<Process>);
+pub(crate) struct ProcfsProcessList(Vec<ProcfsProcess>);
 
-impl Processes {
+impl ProcfsProcessList {
     pub(crate) fn all() -> Self {
         Self::read(0)
     }
@@ -36,10 +36,10 @@ impl Processes {
             let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
             let state = fields.next()?;
             let mut number = || fields.next()?.parse::<i32>().ok();
-            let process = Process { pid, parent: number()?, group: number()?, session: number()? };
+            let process = ProcfsProcess { pid, parent: number()?, group: number()?, session: number()? };
             (state != "Z").then_some(process)
         };
-        Processes(std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect())
+        ProcfsProcessList(std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect())
     }
 
     /// Returns `true` if `groups` contain a process other than `watchdog`.
@@ -55,12 +55,12 @@ impl Processes {
         let Some(session) = self.0.iter().find(|process| process.is_in(groups)).map(|process| process.session) else {
             return Vec::new();
         };
-        let candidates: Vec<&Process> = self.0.iter().filter(|process| process.session == session).collect();
+        let candidates: Vec<&ProcfsProcess> = self.0.iter().filter(|process| process.session == session).collect();
         let mut nested = known.to_vec();
         nested.retain(|group| candidates.iter().any(|process| process.group == group.as_raw_pid()));
         loop {
-            let is_member = |process: &Process| process.is_in(groups) || process.is_in(&nested);
-            let is_new_leader = |process: &Process| {
+            let is_member = |process: &ProcfsProcess| process.is_in(groups) || process.is_in(&nested);
+            let is_new_leader = |process: &ProcfsProcess| {
                 process.pid == process.group
                     && !is_member(process)
                     && candidates.iter().any(|parent| parent.pid == process.parent && is_member(parent))
@@ -72,7 +72,7 @@ impl Processes {
     }
 }
 
-impl Process {
+impl ProcfsProcess {
     fn is_in(&self, groups: &[Pid]) -> bool {
         groups.iter().any(|group| group.as_raw_pid() == self.group)
     }

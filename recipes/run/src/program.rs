@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
 use crate::error::{Outcome, RunCliError};
-use crate::session::{ConnectOptions, Session};
+use crate::session::{ConnectCliOptions, RunnerSession};
 use crate::signals::Signals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
@@ -72,7 +72,7 @@ not exist. Changes during a run cause one more run.";
 #[command(arg_required_else_help = false)]
 struct Cli {
     #[command(flatten)]
-    connect: ConnectOptions,
+    connect: ConnectCliOptions,
     #[command(subcommand)]
     command: CliCommand,
 }
@@ -80,7 +80,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum CliCommand {
     #[command(flatten)]
-    Service(ServiceCommand),
+    Service(LongRunningSubcommand),
     #[command(flatten)]
     Task(TaskCommand),
     /// Print the completion script for a shell
@@ -95,42 +95,42 @@ enum CliCommand {
 
 // The subcommands that hold znodes, and therefore handle signals.
 #[derive(Subcommand)]
-enum ServiceCommand {
+enum LongRunningSubcommand {
     /// Run a command once, while holding a lock
     #[command(after_help = HOLDER_HELP)]
-    Lock(lock::LockOptions),
+    Lock(lock::LockCliOptions),
     /// Run a command whenever this process is the leader, until the command exits
     #[command(after_help = HOLDER_HELP)]
-    Leader(lock::LeaderOptions),
+    Leader(lock::LeaderCliOptions),
     /// Run a command on a schedule, on one of the processes that share it
     #[command(after_help = CRON_HELP)]
-    Cron(cron::CronOptions),
+    Cron(cron::CronCliOptions),
     /// Run a command, and list it in service discovery
-    Register(register::RegisterOptions),
+    Register(register::RegisterCliOptions),
     /// Run a command now, and after each change of a znode
     #[command(after_help = WATCH_HELP)]
-    Watch(watch::WatchOptions),
+    Watch(watch::WatchCliOptions),
     /// Assign tasks to workers; one of the running masters is active
-    Master(tasks::ClusterOptions),
+    Master(tasks::ClusterRootCliOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
-    Worker(worker::WorkerOptions),
+    Worker(worker::WorkerCliOptions),
 }
 
 #[derive(Subcommand)]
 enum TaskCommand {
     /// Submit the standard input as a task, and print the task's name
     #[command(after_help = SUBMIT_HELP)]
-    Submit(tasks::SubmitOptions),
+    Submit(tasks::SubmitCliOptions),
     /// Wait for tasks, print their outputs, and delete them
-    Result(tasks::TaskNameOptions),
+    Result(tasks::TaskSelectionCliOptions),
     /// List the tasks: name, kind and state
-    Tasks(tasks::ListOptions),
+    Tasks(tasks::ListTasksCliOptions),
     /// Cancel tasks, and stop their running commands
-    Cancel(tasks::TaskNameOptions),
+    Cancel(tasks::TaskSelectionCliOptions),
     /// Submit failed tasks again, and print the names of the new tasks
     #[command(after_help = REQUEUE_HELP)]
-    Requeue(tasks::TaskNameOptions),
+    Requeue(tasks::TaskSelectionCliOptions),
 }
 
 /// Parses the command line, runs the subcommand, and returns the exit code of the process.
@@ -178,34 +178,38 @@ fn try_run() -> Outcome {
     outcome
 }
 
-async fn run_service(command: &ServiceCommand, connect: &ConnectOptions) -> Outcome {
+async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> Outcome {
     let mut signals = Signals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(RunCliError::exit_code, |code| *code));
     outcome
 }
 
-async fn connect_and_serve(command: &ServiceCommand, connect: &ConnectOptions, signals: &mut Signals) -> Outcome {
-    let session: &Session = &signals.unless_interrupted(connect.connect()).await??;
+async fn connect_and_serve(
+    command: &LongRunningSubcommand,
+    connect: &ConnectCliOptions,
+    signals: &mut Signals,
+) -> Outcome {
+    let session: &RunnerSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` shares its standard error with a short job, and reports each failure itself.
-    if !matches!(command, ServiceCommand::Lock(_)) {
+    if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));
     }
     let outcome = match command {
-        ServiceCommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
-        ServiceCommand::Leader(options) => lock::leader(options, session, signals).boxed_local(),
-        ServiceCommand::Cron(options) => cron::cron(options, session, signals).boxed_local(),
-        ServiceCommand::Register(options) => register::register(options, session, signals).boxed_local(),
-        ServiceCommand::Watch(options) => watch::watch(options, session, signals).boxed_local(),
-        ServiceCommand::Master(options) => worker::master(options, session, signals).boxed_local(),
-        ServiceCommand::Worker(options) => worker::worker(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Lock(options) => lock::lock(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Leader(options) => lock::leader(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Cron(options) => cron::cron(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Register(options) => register::register(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Watch(options) => watch::watch(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Master(options) => worker::master(options, session, signals).boxed_local(),
+        LongRunningSubcommand::Worker(options) => worker::worker(options, session, signals).boxed_local(),
     }
     .await;
     session.close().await;
     outcome
 }
 
-async fn run_task_command(command: &TaskCommand, connect: &ConnectOptions) -> Outcome {
+async fn run_task_command(command: &TaskCommand, connect: &ConnectCliOptions) -> Outcome {
     let session = connect.connect().await?;
     start_logging(EnvFilter::new("warn"));
     let client = &session.client;

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::{Outcome, exit_code};
 use crate::job::{CommandLine, RunningCommand};
-use crate::session::Session;
+use crate::session::RunnerSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
 
@@ -22,7 +22,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options of `register`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct RegisterOptions {
+pub(crate) struct RegisterCliOptions {
     /// The name of the service
     service: String,
 
@@ -54,8 +54,8 @@ pub(crate) struct RegisterOptions {
     command: CommandLine,
 }
 
-impl RegisterOptions {
-    async fn register(&self, session: &Session) -> Result<RegistrationGuard<()>, Error> {
+impl RegisterCliOptions {
+    async fn register(&self, session: &RunnerSession) -> Result<RegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
@@ -79,7 +79,7 @@ async fn wait_for_port(address: &str, port: u16) {
     }
 }
 
-pub(crate) async fn register(options: &RegisterOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn register(options: &RegisterCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let mut job = RunningCommand::start(options.command.build()).await?;
     let (mut registering, mut registration) = (Box::pin(options.register(session)), None);
     let shutdown = loop {

@@ -36,7 +36,7 @@ const KILL_PERCENT: u32 = 65;
 
 /// The options that all subcommands share.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ConnectOptions {
+pub(crate) struct ConnectCliOptions {
     /// Connect string: host:port, separated by commas, and an optional /chroot
     #[arg(long, global = true, value_name = "HOSTS", default_value = DEFAULT_HOSTS, help_heading = "Connection")]
     #[arg(alias = "connect", env = CONNECT_VARIABLE, hide_env_values = true)]
@@ -61,12 +61,12 @@ pub(crate) struct ConnectOptions {
     client_configuration: Option<PathBuf>,
 }
 
-impl ConnectOptions {
+impl ConnectCliOptions {
     pub(crate) fn kerberos_environment(&self) -> KerberosEnvironment {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<Session, RunCliError> {
+    pub(crate) async fn connect(&self) -> Result<RunnerSession, RunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -89,24 +89,24 @@ impl ConnectOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        Ok(Session { client, confirmed })
+        Ok(RunnerSession { client, confirmed })
     }
 }
 
 /// The reason why a command must stop, and the time by which it must be dead.
-pub(crate) struct StopDeadline {
+pub(crate) struct CommandStopDeadline {
     pub(crate) reason: String,
     pub(crate) kill_at: Instant,
 }
 
 #[derive(Clone)]
-pub(crate) struct Session {
+pub(crate) struct RunnerSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl Session {
+impl RunnerSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100
@@ -123,20 +123,20 @@ impl Session {
     }
 
     /// Resolves when the session may be about to expire.
-    pub(crate) async fn doubt(&self) -> StopDeadline {
+    pub(crate) async fn doubt(&self) -> CommandStopDeadline {
         while Instant::now() < self.deadline(TERM_PERCENT) {
             sleep_until(self.deadline(TERM_PERCENT)).await;
         }
         let reason = "the session was not confirmed for half of its timeout".to_owned();
-        StopDeadline { reason, kill_at: self.deadline(KILL_PERCENT) }
+        CommandStopDeadline { reason, kill_at: self.deadline(KILL_PERCENT) }
     }
 
     /// Resolves when the session may be about to expire, or a guard is `lost`.
-    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> StopDeadline {
+    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> CommandStopDeadline {
         tokio::select! {
             biased;
             // Another process may already hold the resource, so there is no time for a graceful shutdown.
-            loss = lost => StopDeadline { reason: loss.to_string(), kill_at: Instant::now() },
+            loss = lost => CommandStopDeadline { reason: loss.to_string(), kill_at: Instant::now() },
             doubt = self.doubt() => doubt,
         }
     }

@@ -16,13 +16,13 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ClusterOptions {
+pub(crate) struct ClusterRootCliOptions {
     /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
 
-impl ClusterOptions {
+impl ClusterRootCliOptions {
     fn tasks(&self, client: &Client) -> TaskClient {
         TaskClient::new().on(client).root(&self.root)
     }
@@ -30,7 +30,7 @@ impl ClusterOptions {
 
 /// The options of `submit`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct SubmitOptions {
+pub(crate) struct SubmitCliOptions {
     /// The kind of task
     kind: String,
 
@@ -63,32 +63,32 @@ pub(crate) struct SubmitOptions {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    cluster: ClusterOptions,
+    cluster: ClusterRootCliOptions,
 }
 
 /// The options of `tasks`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ListOptions {
+pub(crate) struct ListTasksCliOptions {
     /// List the dead letters (failed tasks that can be requeued) instead: name, kind and last error
     #[arg(long)]
     dead: bool,
 
     #[command(flatten)]
-    cluster: ClusterOptions,
+    cluster: ClusterRootCliOptions,
 }
 
 /// The options of the subcommands that act on existing tasks.
 #[derive(Debug, clap::Args)]
-pub(crate) struct TaskNameOptions {
+pub(crate) struct TaskSelectionCliOptions {
     /// Task names, as printed by `submit` or `tasks`
     #[arg(required = true, value_name = "TASK")]
     names: Vec<String>,
 
     #[command(flatten)]
-    cluster: ClusterOptions,
+    cluster: ClusterRootCliOptions,
 }
 
-pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome {
+pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Outcome {
     // The two builders have the same methods, but no common trait.
     macro_rules! with_options {
         ($builder:expr) => {{
@@ -139,7 +139,7 @@ pub(crate) async fn submit(options: &SubmitOptions, client: &Client) -> Outcome 
     Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
 }
 
-async fn wait_for_outputs(options: &SubmitOptions, tasks: &TaskClient, results: TaskResults<Bytes>) -> Outcome {
+async fn wait_for_outputs(options: &SubmitCliOptions, tasks: &TaskClient, results: TaskResults<Bytes>) -> Outcome {
     tokio::select! {
         biased;
         outcome = Box::pin(print_outputs(results)) => outcome,
@@ -148,7 +148,7 @@ async fn wait_for_outputs(options: &SubmitOptions, tasks: &TaskClient, results: 
 }
 
 /// Prints one line if the tasks cannot run for lack of a master or a worker. Never returns.
-async fn explain_wait(options: &SubmitOptions, tasks: &TaskClient) -> Outcome {
+async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> Outcome {
     tokio::time::sleep(NOTICE_DELAY).await;
     let (kind, root) = (&options.kind, &options.cluster.root);
     if matches!(tasks.has_master().await, Ok(false)) {
@@ -159,7 +159,7 @@ async fn explain_wait(options: &SubmitOptions, tasks: &TaskClient) -> Outcome {
     pending().await
 }
 
-pub(crate) async fn result(options: &TaskNameOptions, client: &Client) -> Outcome {
+pub(crate) async fn result(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
     print_outputs(options.cluster.tasks(client).attach_all_raw(options.names.clone()).await?).await
 }
 
@@ -179,7 +179,7 @@ async fn print_outputs(results: TaskResults<Bytes>) -> Outcome {
     Ok(code)
 }
 
-pub(crate) async fn list(options: &ListOptions, client: &Client) -> Outcome {
+pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> Outcome {
     let tasks = options.cluster.tasks(client);
     if options.dead {
         for letter in tasks.dead_letters().await? {
@@ -193,7 +193,7 @@ pub(crate) async fn list(options: &ListOptions, client: &Client) -> Outcome {
     Ok(0)
 }
 
-pub(crate) async fn cancel(options: &TaskNameOptions, client: &Client) -> Outcome {
+pub(crate) async fn cancel(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         if !tasks.attach_raw(name).await?.cancel().await? {
@@ -204,7 +204,7 @@ pub(crate) async fn cancel(options: &TaskNameOptions, client: &Client) -> Outcom
     Ok(code)
 }
 
-pub(crate) async fn requeue(options: &TaskNameOptions, client: &Client) -> Outcome {
+pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         match tasks.requeue_raw(name).await {

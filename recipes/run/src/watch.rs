@@ -9,13 +9,13 @@ use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand};
-use crate::session::Session;
+use crate::session::RunnerSession;
 use crate::signals::Signals;
 use crate::values;
 
 /// The options of `watch`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct WatchOptions {
+pub(crate) struct WatchCliOptions {
     /// The znode to watch; it need not exist
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -28,7 +28,7 @@ pub(crate) struct WatchOptions {
     command: CommandLine,
 }
 
-pub(crate) async fn watch(options: &WatchOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn watch(options: &WatchCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
     let builder = if options.recursive { builder } else { builder.depth(0) };
     let cache = signals.unless_interrupted(builder.into_future()).await??;
@@ -57,7 +57,7 @@ pub(crate) async fn watch(options: &WatchOptions, session: &Session, signals: &m
 
 /// Runs the command. Returns its exit code if it was sent a shutdown signal.
 async fn run_once(
-    options: &WatchOptions,
+    options: &WatchCliOptions,
     snapshot: &CacheSnapshot<Bytes>,
     signals: &mut Signals,
 ) -> Result<Option<u8>, RunCliError> {

@@ -13,20 +13,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use crate::error::{Outcome, RunCliError};
-use crate::processes::Processes;
+use crate::processes::ProcfsProcessList;
 use crate::signals::Signals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
 
 /// The runner's handle to a watchdog process. Dropping it makes the watchdog kill the process group.
-pub(crate) struct Watchdog {
+pub(crate) struct ProcessGroupWatchdog {
     process: Child,
     /// The id of the watchdog and of its process group.
     pub(crate) pid: Pid,
 }
 
-impl Watchdog {
+impl ProcessGroupWatchdog {
     /// Starts a watchdog, and waits until signals to its process group no longer end it.
     pub(crate) async fn start() -> io::Result<Self> {
         // Unlike the program's path, this link stays valid after an upgrade has replaced the file.
@@ -37,7 +37,7 @@ impl Watchdog {
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let pid = pid_of(&process)?;
         process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?.read_u8().await?;
-        Ok(Watchdog { process, pid })
+        Ok(ProcessGroupWatchdog { process, pid })
     }
 
     /// Makes the watchdog also kill the process group that the process `command` may create.
@@ -65,7 +65,7 @@ pub(crate) fn run() -> Outcome {
     let _ = io::stdin().read_to_string(&mut command);
     let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
     let groups: Vec<Pid> = command.into_iter().chain([process::getpid()]).collect();
-    for group in Processes::all().nested_groups(&groups, &[]).into_iter().chain(command) {
+    for group in ProcfsProcessList::all().nested_groups(&groups, &[]).into_iter().chain(command) {
         let _ = process::kill_process_group(group, Signal::KILL);
     }
     process::kill_current_process_group(Signal::KILL)

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunCliError, exit_code};
 use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::Session;
+use crate::session::RunnerSession;
 use crate::signals::Signals;
-use crate::tasks::ClusterOptions;
+use crate::tasks::ClusterRootCliOptions;
 use crate::values;
 
 /// The default limit of a znode's data. The recipe also rejects a smaller output if its record does not fit.
@@ -29,7 +29,7 @@ const EXIT_PERMANENT_FAILURE: u8 = 65;
 
 /// The options of `worker`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct WorkerOptions {
+pub(crate) struct WorkerCliOptions {
     /// The kind of task to execute
     kind: String,
 
@@ -46,19 +46,19 @@ pub(crate) struct WorkerOptions {
     grace_period: Duration,
 
     #[command(flatten)]
-    cluster: ClusterOptions,
+    cluster: ClusterRootCliOptions,
 
     #[command(flatten)]
     command: CommandLine,
 }
 
-pub(crate) async fn master(cluster: &ClusterOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn master(cluster: &ClusterRootCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     let (shutdown, requested) = oneshot::channel();
     let master = Master::new().on(&session.client).root(&cluster.root);
     run_until_signal(master.run_until(requested).boxed_local(), shutdown, signals).await
 }
 
-pub(crate) async fn worker(options: &WorkerOptions, session: &Session, signals: &mut Signals) -> Outcome {
+pub(crate) async fn worker(options: &WorkerCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
     options.command.check_executable()?;
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
     if let Some(name) = &options.name {
@@ -111,7 +111,7 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: CommandLine,
-    session: Session,
+    session: RunnerSession,
     /// Reports that the command cannot be started. A clone exists for as long as a command runs.
     failures: mpsc::Sender<RunCliError>,
     /// Requests the shutdown of the worker.
@@ -175,7 +175,7 @@ async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &Session,
+    session: &RunnerSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Bytes, HandlerError> {
     let (input, output) = (job.feed(input), read_output(job.take_stdout()));

@@ -13,7 +13,7 @@ use crate::guard::held::{HeldResource, HoldOptions, with};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
-use crate::wait_queue::exclusive::ExclusiveClaim;
+use crate::wait_queue::exclusive::EphemeralNodeClaim;
 
 /// A builder for holding a barrier. Await it to raise the barrier and get a guard.
 ///
@@ -59,7 +59,7 @@ impl BarrierHoldBuilder {
         let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
         let hold_options = HoldOptions::until_expiry("barrier");
-        let acquired = ExclusiveClaim { client, path, payload, parents, counter_path: None }
+        let acquired = EphemeralNodeClaim { client, path, payload, parents, counter_path: None }
             .acquire_across_sessions(hold_options)
             .await?;
         Ok(BarrierGuard { held: acquired.held })

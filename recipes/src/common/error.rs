@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{self, UnavailableReason};
+use menagerie_core::client::{self, ClientUnavailableReason};
 use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::path::PathError;
 
@@ -63,7 +63,7 @@ pub enum Error {
         after: Duration,
         /// The reason the client had no usable server when the timeout elapsed, or `None` if it had one. If this is
         /// set, the timeout may not have been caused by contention.
-        unavailable_reason: Option<UnavailableReason>,
+        unavailable_reason: Option<ClientUnavailableReason>,
     },
     /// A held resource, or a position in a wait queue, was lost.
     #[error("lost {path}: {loss}")]
@@ -251,7 +251,7 @@ impl Error {
     }
 }
 
-fn reason_suffix(unavailable_reason: Option<&UnavailableReason>) -> String {
+fn reason_suffix(unavailable_reason: Option<&ClientUnavailableReason>) -> String {
     unavailable_reason.map(|unavailable_reason| format!(": {unavailable_reason}")).unwrap_or_default()
 }
 

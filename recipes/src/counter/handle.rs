@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use super::CounterLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
-use crate::reliable_write::combined::CombinedRegister;
+use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
@@ -145,7 +145,7 @@ impl Counter {
     ) -> Result<Option<CounterUpdate>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let Counter { layout, without_receipts, parents, .. } = *self;
-        let register = CombinedRegister { client, path: self.path.clone(), without_receipts, parents };
+        let register = BatchingCasRegister { client, path: self.path.clone(), without_receipts, parents };
         // The errors are discarded here and produced again below, with the path.
         let apply = move |data: &Bytes| layout.encode("", next(layout.decode("", data).ok()?)?).ok();
         let before = register.update(description, layout.encode(&self.path, 0)?, apply).await?;

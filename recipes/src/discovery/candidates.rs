@@ -9,7 +9,7 @@ use super::down::DownInstanceTracker;
 use crate::watch::mirror::{CachedNode, TreeMirror};
 
 /// The instances that are enabled, pass the resolver's filters and are not down.
-pub(super) struct Candidates<T> {
+pub(super) struct PickableInstances<T> {
     /// The paths of the instances' znodes, sorted.
     pub(super) paths: Vec<Arc<str>>,
     /// The instances, in the order of `paths`.
@@ -18,9 +18,9 @@ pub(super) struct Candidates<T> {
     position: u64,
 }
 
-impl<T: Send + Sync + 'static> Candidates<T> {
+impl<T: Send + Sync + 'static> PickableInstances<T> {
     pub(super) fn new() -> Self {
-        Candidates { paths: Vec::new(), instances: Vec::new(), position: 0 }
+        PickableInstances { paths: Vec::new(), instances: Vec::new(), position: 0 }
     }
 
     /// Reexamines the instances that have changed, gone down or recovered since the last call.

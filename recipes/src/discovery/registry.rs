@@ -15,7 +15,7 @@ use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 
@@ -156,7 +156,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// Returns a receiver that tracks whether the instance is currently registered.
     ///
     /// The instance is not registered between a session expiry and the start of the next session.
-    pub fn status(&self) -> watch::Receiver<NodeStatus> {
+    pub fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.node.status()
     }
 

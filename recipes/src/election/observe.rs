@@ -21,7 +21,7 @@ use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
-use crate::watch::state_watcher::{StateSource, StateWatcher};
+use crate::watch::state_watcher::{ZnodeStateSource, ZnodeStateWatcher};
 
 /// How many candidates from the last listing an observer tries before it lists again: the old leader and its successor.
 const MAX_CACHED_ATTEMPTS: usize = 2;
@@ -77,11 +77,11 @@ pub struct LeaderInfo {
 /// assert_eq!((leader.id.as_str(), leader.epoch), ("host-7", leadership.epoch()));
 /// # Ok(()) });
 /// ```
-pub struct LeaderWatcher(StateWatcher<Option<LeaderInfo>>);
+pub struct LeaderWatcher(ZnodeStateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, profile: ElectionProfile) -> Result<Self, Error> {
-        StateWatcher::open(LeaderStateSource {
+        ZnodeStateWatcher::open(LeaderStateSource {
             client,
             path,
             naming: profile.naming(),
@@ -128,7 +128,7 @@ struct LeaderStateSource {
     candidates: VecDeque<String>,
 }
 
-impl StateSource for LeaderStateSource {
+impl ZnodeStateSource for LeaderStateSource {
     type State = Option<LeaderInfo>;
 
     fn client(&self) -> &Client {

@@ -16,7 +16,7 @@ pub(crate) const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(20);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A consumer of jobs that [`run_and_drain`] can shut down.
-pub(crate) trait Drainable {
+pub(crate) trait DrainableJobConsumer {
     /// Processes jobs. After `stop_taking`, returns once every job is finished or handed back. Must be cancel safe.
     fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send;
 
@@ -32,7 +32,7 @@ pub(crate) trait Drainable {
 
 /// Runs `consumer` until `shutdown`, and then drains it. Returns at most `grace_period` plus [`FLUSH_TIMEOUT`] later.
 pub(crate) async fn run_and_drain(
-    consumer: &mut impl Drainable,
+    consumer: &mut impl DrainableJobConsumer,
     shutdown: &ShutdownSignal,
     grace_period: Duration,
 ) -> Result<(), Error> {

@@ -15,7 +15,7 @@ use crate::common::error::{Error, GuardedWorkError};
 use crate::common::paths::check_name;
 use crate::guard::held::combine_results;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
@@ -172,7 +172,7 @@ impl<T> GroupMemberGuard<T> {
     /// If the session has expired, waits for the next session.
     ///
     /// # Errors
-    /// - The error in [`NodeStatus::Ended`] if the member's znode is no longer maintained.
+    /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode is no longer maintained.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
@@ -184,7 +184,7 @@ impl<T> GroupMemberGuard<T> {
     }
 
     /// Returns a receiver that reports whether the member's znode currently exists.
-    pub fn status(&self) -> watch::Receiver<NodeStatus> {
+    pub fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.node.status()
     }
 
@@ -192,7 +192,7 @@ impl<T> GroupMemberGuard<T> {
     ///
     /// # Errors
     /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
-    /// - The error in [`NodeStatus::Ended`] if the member's znode was no longer maintained.
+    /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode was no longer maintained.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.

@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::watch::children::ChildrenCache;
-use crate::watch::state_watcher::{StateSource, StateWatcher};
+use crate::watch::state_watcher::{ZnodeStateSource, ZnodeStateWatcher};
 
 /// An entry in a group's member list.
 ///
@@ -181,13 +181,13 @@ impl<T> fmt::Debug for GroupMemberList<T> {
 /// # drop(member);
 /// # Ok(()) });
 /// ```
-pub struct GroupWatcher<T = Bytes>(StateWatcher<GroupMemberList<T>>);
+pub struct GroupWatcher<T = Bytes>(ZnodeStateWatcher<GroupMemberList<T>>);
 
 impl<T: 'static> GroupWatcher<T> {
     pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
         let (children, list) =
             (ChildrenCache::incremental(client, path), GroupMemberList(RedBlackTreeMapSync::new_sync()));
-        StateWatcher::open(MemberListSource { children, list, codec }).await.map(GroupWatcher)
+        ZnodeStateWatcher::open(MemberListSource { children, list, codec }).await.map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.
@@ -222,7 +222,7 @@ struct MemberListSource<T> {
     codec: DynCodec<T>,
 }
 
-impl<T: 'static> StateSource for MemberListSource<T> {
+impl<T: 'static> ZnodeStateSource for MemberListSource<T> {
     type State = GroupMemberList<T>;
 
     fn client(&self) -> &Client {

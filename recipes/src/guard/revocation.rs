@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::monitor::{LossNotifier, LossSignal};
-use super::owner::OwnerHeader;
+use super::owner::DurableLockOwnerHeader;
 use super::revocation_request::{self, RevocationRequest};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
@@ -48,7 +48,7 @@ async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationReq
     loop {
         match call_weak(&client, |client| client.get_data_and_watch(path)).await? {
             Ok((data, _, watch)) => {
-                let (_, body) = OwnerHeader::decode(&data);
+                let (_, body) = DurableLockOwnerHeader::decode(&data);
                 if let (_, Some(request)) = revocation_request::split(&body) {
                     return Some(request);
                 }

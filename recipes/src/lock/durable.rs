@@ -8,13 +8,13 @@ use super::{LockBuilder, LockGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
-use crate::guard::owner::OwnerHeader;
+use crate::guard::owner::DurableLockOwnerHeader;
 use crate::reliable_write::protected::NamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::list;
 use crate::wait_queue::queue::WaitQueueEntry;
-use crate::wait_queue::replacement::ReplacementNode;
+use crate::wait_queue::replacement::WaitQueueReplacementNode;
 
 impl LockBuilder {
     /// Makes the lock durable: `owner` keeps the lock, or its position in the queue, even after the session ends.
@@ -88,9 +88,9 @@ impl LockBuilder {
             };
             let name =
                 self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));
-            let replacement = ReplacementNode::new(&client, &directory, &name, CreateMode::Persistent);
-            let header = OwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
-            let data = OwnerHeader::encode(Some(&header), &payload);
+            let replacement = WaitQueueReplacementNode::new(&client, &directory, &name, CreateMode::Persistent);
+            let header = DurableLockOwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
+            let data = DurableLockOwnerHeader::encode(Some(&header), &payload);
             let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Any);
             match replacement.apply(0, swap).await {
                 // Another process with the same owner reclaimed or released the lock first.
@@ -107,13 +107,14 @@ impl LockBuilder {
     }
 
     /// Returns the options for creating the contender's znode. For a durable lock, the znode is persistent and its data
-    /// starts with an `OwnerHeader`.
+    /// starts with a `DurableLockOwnerHeader`.
     pub(super) fn effective_options(&self) -> Result<AcquireOptions, Error> {
         let Some(owner) = self.owner.clone() else { return Ok(self.options.clone()) };
         if owner.is_empty() || owner.contains('\n') {
             return Err(Error::Invalid(format!("invalid owner {owner:?}: must be one non-empty line")));
         }
-        let payload = OwnerHeader::encode(Some(&OwnerHeader { owner, token: None }), &self.options.payload);
+        let payload =
+            DurableLockOwnerHeader::encode(Some(&DurableLockOwnerHeader { owner, token: None }), &self.options.payload);
         Ok(AcquireOptions { payload, mode: CreateMode::PersistentSequential, ..self.options.clone() })
     }
 }

@@ -12,7 +12,7 @@ use crate::guard::held::{HeldResource, HoldOptions, with};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
-use crate::wait_queue::exclusive::ExclusiveClaim;
+use crate::wait_queue::exclusive::EphemeralNodeClaim;
 
 /// A naive lock that consists of one ephemeral znode. The process that creates it holds the lock, and all others watch
 /// it.
@@ -95,7 +95,7 @@ impl ExclusiveLockBuilder {
     async fn wait(self) -> Result<ExclusiveLockGuard, Error> {
         let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
         let client = ambient::select(client, &path).await?;
-        let claim = ExclusiveClaim { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
+        let claim = EphemeralNodeClaim { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
         let acquired = claim.acquire_across_sessions(HoldOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }

@@ -31,7 +31,7 @@ const TARGET_REPLY_BYTES: usize = 2 << 20;
 
 /// One operation of a multi.
 #[derive(Debug, Clone)]
-pub(super) enum Op {
+pub(super) enum BatchOp {
     Check(String, Version),
     Create(String, Bytes),
     CreateSequential(String, Bytes),
@@ -39,12 +39,12 @@ pub(super) enum Op {
     Delete(String),
 }
 
-impl Op {
+impl BatchOp {
     fn size(&self) -> usize {
         OP_OVERHEAD_BYTES
             + match self {
-                Op::Check(path, _) | Op::Delete(path) => path.len(),
-                Op::Create(path, data) | Op::CreateSequential(path, data) | Op::Set(path, data, _) => {
+                BatchOp::Check(path, _) | BatchOp::Delete(path) => path.len(),
+                BatchOp::Create(path, data) | BatchOp::CreateSequential(path, data) | BatchOp::Set(path, data, _) => {
                     path.len() + data.len()
                 }
             }
@@ -52,17 +52,17 @@ impl Op {
 
     fn add_to(&self, multi: MultiBuilder) -> MultiBuilder {
         match self {
-            Op::Check(path, version) => multi.check(path, *version),
-            Op::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
-            Op::CreateSequential(path, data) => multi.create(path, data.clone(), CreateMode::PersistentSequential),
-            Op::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
-            Op::Delete(path) => multi.delete(path, Version::Any),
+            BatchOp::Check(path, version) => multi.check(path, *version),
+            BatchOp::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
+            BatchOp::CreateSequential(path, data) => multi.create(path, data.clone(), CreateMode::PersistentSequential),
+            BatchOp::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
+            BatchOp::Delete(path) => multi.delete(path, Version::Any),
         }
     }
 }
 
-fn size_of_ops(ops: &[Op]) -> usize {
-    ops.iter().map(Op::size).sum()
+fn size_of_ops(ops: &[BatchOp]) -> usize {
+    ops.iter().map(BatchOp::size).sum()
 }
 
 /// The result of one multi. Except for `Committed` and `Unknown`, nothing was applied.
@@ -115,7 +115,7 @@ impl BatchWriter {
     }
 
     /// Returns the leading items that fit into one multi. The first item always fits.
-    pub(super) fn fit<'a>(&self, items: impl IntoIterator<Item = &'a [Op]>) -> Vec<&'a [Op]> {
+    pub(super) fn fit<'a>(&self, items: impl IntoIterator<Item = &'a [BatchOp]>) -> Vec<&'a [BatchOp]> {
         let lowered = self.lowered.filter(|(_, since)| since.elapsed() < LOWERED_LIMIT_TIMEOUT);
         let max_bytes = lowered.map_or(MAX_WRITE_BYTES, |(bytes, _)| bytes);
         let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -137,8 +137,8 @@ impl BatchWriter {
     pub(super) async fn commit(
         &mut self,
         client: &Client,
-        prefix: &[Op],
-        items: &[&[Op]],
+        prefix: &[BatchOp],
+        items: &[&[BatchOp]],
     ) -> Result<BatchOutcome, Error> {
         let alone = if let [item] = items { Some(size_of_ops(item)) } else { None };
         if alone == Some(self.lost_alone.0) && self.lost_alone.1 >= MAX_LOSSES {
@@ -201,7 +201,7 @@ impl BatchWriter {
         }
     }
 
-    fn locate_rejection(&mut self, index: usize, prefix: usize, items: &[&[Op]], error: Error) -> BatchOutcome {
+    fn locate_rejection(&mut self, index: usize, prefix: usize, items: &[&[BatchOp]], error: Error) -> BatchOutcome {
         let Some(mut op) = index.checked_sub(prefix) else { return BatchOutcome::PrefixRejected { op: index, error } };
         self.max_items = (items.len() / 2).max(1);
         let mut item = 0;

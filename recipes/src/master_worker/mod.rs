@@ -26,8 +26,8 @@
 //! # Ok(()) });
 //! ```
 //!
-//! [`Submit`] lists the options of a task, [`TaskClient::submit_all`] submits many, and [`Worker::run_until`] shuts a
-//! worker down gracefully. The recipe needs Menagerie or ZooKeeper 3.6 or later.
+//! [`SubmitTaskBuilder`] lists the options of a task, [`TaskClient::submit_all`] submits many, and
+//! [`Worker::run_until`] shuts a worker down gracefully. The recipe needs Menagerie or ZooKeeper 3.6 or later.
 //!
 //! # Guarantees
 //!
@@ -41,10 +41,10 @@
 //!
 //! # Attempts
 //!
-//! An error, a panic or a timeout is a *failure*, and the task is retried after a [backoff](Submit::backoff). After
-//! [`max_attempts`](Submit::max_attempts) failures, or one [permanent](crate::HandlerError::permanent) failure, its
-//! outcome is *failed* and a copy goes to the [dead letters](DeadLetter). An input that cannot be decoded and an output
-//! that is too large are permanent failures.
+//! An error, a panic or a timeout is a *failure*, and the task is retried after a
+//! [backoff](SubmitTaskBuilder::backoff). After [`max_attempts`](SubmitTaskBuilder::max_attempts) failures, or one
+//! [permanent](crate::HandlerError::permanent) failure, its outcome is *failed* and a copy goes to the [dead
+//! letters](DeadLetter). An input that cannot be decoded and an output that is too large are permanent failures.
 //!
 //! A worker dies when its registration ends while it has tasks. Any of them may be a *poison task* that crashed the
 //! process, so the master tells them apart:
@@ -63,7 +63,7 @@
 //!
 //! A submit opens the `tracing` span `task.submit` under the current span, and each attempt runs in a span `task.run`.
 //! Both have the same `link` field. Within one process, `task.run` also *follows from* `task.submit`, which stays open
-//! until its handle is dropped. To continue a distributed trace, use [`Submit::trace_context`].
+//! until its handle is dropped. To continue a distributed trace, use [`SubmitTaskBuilder::trace_context`].
 //!
 //! The master reports the metrics `task_backlog` and `task_age_seconds`, and workers report `task_duration_seconds` and
 //! `task_attempts`. The book's "Recipe metrics" section describes them. The master logs a warning if tasks have waited
@@ -166,5 +166,8 @@ pub use event::{MasterEvent, WorkerEvent};
 #[cfg(feature = "json")]
 pub use kind::TaskKind;
 pub use master::Master;
-pub use submitter::{CompletedTask, DeadLetter, Submit, SubmitAll, TaskClient, TaskHandle, TaskResults, TaskStatus};
+pub use submitter::{
+    CompletedTask, DeadLetter, SubmitAllTasksBuilder, SubmitTaskBuilder, TaskClient, TaskHandle, TaskResults,
+    TaskStatus,
+};
 pub use worker::{TaskContext, Worker};

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::Stat;
 use tracing::{debug, warn};
 
-use super::batch::{Op, is_conflict, optional};
+use super::batch::{BatchOp, is_conflict, optional};
 use super::paths::{ClusterPaths, ensure_directory, relative};
 use super::record::{StatusRecord, TaskRecord};
 use crate::common::metrics;
@@ -33,7 +33,7 @@ pub(super) fn is_finished(task: &Stat) -> bool {
 
 /// A task that is assigned to a worker.
 #[derive(Debug, Clone)]
-pub(super) struct Assignment {
+pub(super) struct TaskAssignment {
     pub(super) worker: String,
     pub(super) task: String,
     /// The version of the task znode. It increases whenever an assignment ends without an outcome, so it distinguishes
@@ -44,14 +44,14 @@ pub(super) struct Assignment {
 
 /// The end of an assignment, ready to be written.
 #[derive(Debug)]
-pub(super) struct AssignmentEnd {
-    assignment: Assignment,
-    ending: AssignmentOutcome,
-    ops: Vec<Op>,
+pub(super) struct TaskAssignmentEnd {
+    assignment: TaskAssignment,
+    ending: TaskAssignmentOutcome,
+    ops: Vec<BatchOp>,
 }
 
 #[derive(Debug)]
-enum AssignmentOutcome {
+enum TaskAssignmentOutcome {
     Done(Bytes),
     Retry,
     HandBack,
@@ -62,11 +62,11 @@ enum AssignmentOutcome {
     Unassign,
 }
 
-impl Assignment {
+impl TaskAssignment {
     /// Ends the assignment with the result of its handler.
-    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> AssignmentEnd {
+    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> TaskAssignmentEnd {
         let error = match result {
-            Ok(output) => return self.end(paths, AssignmentOutcome::Done(output)),
+            Ok(output) => return self.end(paths, TaskAssignmentOutcome::Done(output)),
             Err(error) => error,
         };
         let TaskRecord { history, options, .. } = &mut self.record;
@@ -74,17 +74,17 @@ impl Assignment {
         history.set_error(&self.worker, error.message());
         let delay = options.retry.next_delay(history.failures, &error);
         options.delay = delay.unwrap_or_default();
-        self.end(paths, if delay.is_some() { AssignmentOutcome::Retry } else { AssignmentOutcome::DeadLetter })
+        self.end(paths, if delay.is_some() { TaskAssignmentOutcome::Retry } else { TaskAssignmentOutcome::DeadLetter })
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> AssignmentEnd {
+    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> TaskAssignmentEnd {
         self.record.options.delay = Duration::ZERO;
-        self.end(paths, AssignmentOutcome::HandBack)
+        self.end(paths, TaskAssignmentOutcome::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> AssignmentEnd {
+    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> TaskAssignmentEnd {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -98,101 +98,110 @@ impl Assignment {
         options.delay = Duration::ZERO;
         let is_exhausted = is_failure && history.failures >= max_attempts;
         let inbox = paths.inbox(&self.worker);
-        let mut transition =
-            self.end(paths, if is_exhausted { AssignmentOutcome::DeadLetter } else { AssignmentOutcome::Retry });
+        let mut transition = self
+            .end(paths, if is_exhausted { TaskAssignmentOutcome::DeadLetter } else { TaskAssignmentOutcome::Retry });
         if !was_alone {
             // The inbox may be emptied in several multis, or by several masters. Its `mzxid` shows that the last
             // remaining assignment was not alone either.
-            transition.ops.push(Op::Set(inbox, Bytes::new(), Version::Any));
+            transition.ops.push(BatchOp::Set(inbox, Bytes::new(), Version::Any));
         }
         transition
     }
 
-    fn end(self, paths: &ClusterPaths, ending: AssignmentOutcome) -> AssignmentEnd {
+    fn end(self, paths: &ClusterPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEnd {
         let ops = self.ops(paths, &ending);
-        AssignmentEnd { assignment: self, ending, ops }
+        TaskAssignmentEnd { assignment: self, ending, ops }
     }
 
-    fn ops(&self, paths: &ClusterPaths, ending: &AssignmentOutcome) -> Vec<Op> {
-        let Assignment { worker, task, record, .. } = self;
-        let (version, unassign) = (Version::Is(self.version), Op::Delete(paths.assignment(worker, task)));
+    fn ops(&self, paths: &ClusterPaths, ending: &TaskAssignmentOutcome) -> Vec<BatchOp> {
+        let TaskAssignment { worker, task, record, .. } = self;
+        let (version, unassign) = (Version::Is(self.version), BatchOp::Delete(paths.assignment(worker, task)));
         let (worker, attempts) = (worker.clone(), self.attempts(ending));
         let status = match ending {
-            AssignmentOutcome::Unassign => return vec![unassign],
-            AssignmentOutcome::Retry | AssignmentOutcome::HandBack => {
-                return vec![Op::Set(paths.task(task), record.encode(), version), unassign];
+            TaskAssignmentOutcome::Unassign => return vec![unassign],
+            TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::HandBack => {
+                return vec![BatchOp::Set(paths.task(task), record.encode(), version), unassign];
             }
-            AssignmentOutcome::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
-            AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
+            TaskAssignmentOutcome::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
+            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
                 StatusRecord::Failed { worker, attempts, message: record.history.error.clone().unwrap_or_default() }
             }
         };
-        let mut ops =
-            vec![Op::Check(paths.task(task), version), Op::Create(paths.status(task), status.encode()), unassign];
-        if matches!(ending, AssignmentOutcome::DeadLetter) {
-            ops.push(Op::Create(paths.dead_letter(task), record.encode()));
+        let mut ops = vec![
+            BatchOp::Check(paths.task(task), version),
+            BatchOp::Create(paths.status(task), status.encode()),
+            unassign,
+        ];
+        if matches!(ending, TaskAssignmentOutcome::DeadLetter) {
+            ops.push(BatchOp::Create(paths.dead_letter(task), record.encode()));
         }
         ops
     }
 
-    fn attempts(&self, ending: &AssignmentOutcome) -> u32 {
-        self.record.history.attempts().saturating_add(u32::from(matches!(ending, AssignmentOutcome::Done(_))))
+    fn attempts(&self, ending: &TaskAssignmentOutcome) -> u32 {
+        self.record.history.attempts().saturating_add(u32::from(matches!(ending, TaskAssignmentOutcome::Done(_))))
     }
 }
 
-impl AssignmentEnd {
+impl TaskAssignmentEnd {
     /// Removes the assignment of a task that is finished or deleted.
     pub(super) fn unassign(paths: &ClusterPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
-        Assignment { worker, task, version: 0, record: TaskRecord::default() }.end(paths, AssignmentOutcome::Unassign)
+        TaskAssignment { worker, task, version: 0, record: TaskRecord::default() }
+            .end(paths, TaskAssignmentOutcome::Unassign)
     }
 
-    pub(super) fn ops(&self) -> &[Op] {
+    pub(super) fn ops(&self) -> &[BatchOp] {
         &self.ops
     }
 
     /// Returns `true` if the transition writes the task's status.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self.ending, AssignmentOutcome::Done(_) | AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail)
+        matches!(
+            self.ending,
+            TaskAssignmentOutcome::Done(_) | TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail
+        )
     }
 
     /// Returns `true` if the transition records how an attempt ended.
     pub(super) fn ends_attempt(&self) -> bool {
-        !matches!(self.ending, AssignmentOutcome::HandBack | AssignmentOutcome::Unassign)
+        !matches!(self.ending, TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign)
     }
 
     /// Replaces a transition that is too large for a request with a smaller one.
     pub(super) fn shrink(&mut self, paths: &ClusterPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
         *self = match &self.ending {
-            AssignmentOutcome::Done(output) => {
+            TaskAssignmentOutcome::Done(output) => {
                 let message = format!("the output of {} bytes is too large: {limit}", output.len());
                 assignment.complete(paths, Err(HandlerError::permanent(message)))
             }
-            AssignmentOutcome::Retry | AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
+            TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
                 let history = &mut assignment.record.history;
                 let error = history.error.take().unwrap_or_default();
                 history.set_error(&assignment.worker, &format!("{error} (the task is too large to keep: {limit})"));
-                assignment.end(paths, AssignmentOutcome::Fail)
+                assignment.end(paths, TaskAssignmentOutcome::Fail)
             }
-            AssignmentOutcome::HandBack | AssignmentOutcome::Unassign => {
-                assignment.end(paths, AssignmentOutcome::Unassign)
+            TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign => {
+                assignment.end(paths, TaskAssignmentOutcome::Unassign)
             }
         };
     }
 
     /// Logs the transition and records its metrics, after it was committed.
     pub(super) fn report(&self) {
-        let Assignment { worker, task, record, .. } = &self.assignment;
+        let TaskAssignment { worker, task, record, .. } = &self.assignment;
         let (attempts, error) = (self.assignment.attempts(&self.ending), record.history.error.as_deref());
         match self.ending {
-            AssignmentOutcome::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
-            AssignmentOutcome::DeadLetter | AssignmentOutcome::Fail => {
+            TaskAssignmentOutcome::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
+            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
                 warn!(task, worker, attempts, error, "task failed and will not be retried");
                 metrics::task_attempts(&record.kind, "failed", attempts);
             }
-            AssignmentOutcome::Retry => debug!(task, worker, attempts, error, "task will be retried"),
-            AssignmentOutcome::HandBack | AssignmentOutcome::Unassign => debug!(task, worker, "assignment removed"),
+            TaskAssignmentOutcome::Retry => debug!(task, worker, attempts, error, "task will be retried"),
+            TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign => {
+                debug!(task, worker, "assignment removed")
+            }
         }
     }
 }
@@ -223,7 +232,7 @@ mod tests {
     fn states(events: &str) -> String {
         let paths = ClusterPaths::new("/");
         let mut assignment =
-            Assignment { worker: "w".into(), task: "t".into(), version: 0, record: TaskRecord::default() };
+            TaskAssignment { worker: "w".into(), task: "t".into(), version: 0, record: TaskRecord::default() };
         let mut states = String::new();
         for event in events.chars() {
             let transition = match event {

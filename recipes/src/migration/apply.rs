@@ -5,7 +5,7 @@ use menagerie_core::client::{Client, Error as ClientError, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::debug;
 
-use super::records::{StepRecords, encode_record};
+use super::records::{MigrationStepRecords, encode_record};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::HeldResource;
@@ -51,7 +51,7 @@ impl MigrationRunner<'_> {
     }
 
     async fn applied_count(&self) -> Result<usize, Error> {
-        StepRecords::read(self.client, self.directory).await?.verify(self.set, self.steps)
+        MigrationStepRecords::read(self.client, self.directory).await?.verify(self.set, self.steps)
     }
 
     async fn run_locked(&self, held: &HeldResource, applied: &mut Vec<String>) -> Result<(), Error> {

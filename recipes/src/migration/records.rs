@@ -12,11 +12,11 @@ use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, until_answered};
 
 /// The records of one migration set, keyed by step name.
-pub(super) struct StepRecords {
+pub(super) struct MigrationStepRecords {
     by_name: BTreeMap<String, (Bytes, Stat)>,
 }
 
-impl StepRecords {
+impl MigrationStepRecords {
     /// Reads the records after a `sync`, so the result includes every step applied before this call.
     pub(super) async fn read(client: &Client, directory: &str) -> Result<Self, Error> {
         until_answered(|| client.sync(directory)).await?;
@@ -34,7 +34,7 @@ impl StepRecords {
                 found => drop(by_name.insert(name, found?)),
             }
         }
-        Ok(StepRecords { by_name })
+        Ok(MigrationStepRecords { by_name })
     }
 
     /// Returns the time at which `step` was applied, by the server's clock.

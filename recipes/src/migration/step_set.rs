@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::{Instrument, debug_span};
 
 use super::apply::MigrationRunner;
-use super::records::StepRecords;
+use super::records::MigrationStepRecords;
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::paths::{check_name, check_path};
@@ -134,7 +134,7 @@ impl Migration {
     pub async fn status(&self) -> Result<Vec<StepStatus>, Error> {
         self.validate()?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        let records = StepRecords::read(&client, &self.directory()).await?;
+        let records = MigrationStepRecords::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
         let status =
             |step: &ZnodeMigrationStep| StepStatus { name: step.name.clone(), applied: records.applied_at(step) };

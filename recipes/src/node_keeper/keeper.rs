@@ -5,12 +5,12 @@ use std::future::pending;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CloseDelay, WeakClient};
+use menagerie_core::client::{Client, ClientCloseDelayGuard, WeakClient};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::reconcile::NodeReconciler;
-use super::spec::{NodeSpec, NodeStatus};
+use super::spec::{NodeSpec, PersistentNodeStatus};
 use crate::common::error::{Error, LossReason};
 use crate::session::binding::next_session;
 use crate::session::outage::OutageLimit;
@@ -23,7 +23,7 @@ type ReplySender = oneshot::Sender<Result<(), Error>>;
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
 #[derive(Debug)]
-pub(crate) struct KeepAliveGuard {
+pub(crate) struct NodeKeepAliveGuard {
     _remove_tx: mpsc::UnboundedSender<ReplySender>,
 }
 
@@ -33,12 +33,12 @@ pub(crate) struct NodeKeeper {
     path: String,
     updates: mpsc::UnboundedSender<DataUpdate>,
     remove_tx: mpsc::UnboundedSender<ReplySender>,
-    status: watch::Receiver<NodeStatus>,
+    status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
     /// The client, if the znode outlives its session.
     persistent_in: Option<WeakClient>,
     /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
-    close_delay: Arc<OnceLock<CloseDelay>>,
+    close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
 }
 
 impl Drop for NodeKeeper {
@@ -54,7 +54,7 @@ impl NodeKeeper {
     pub(crate) fn start(spec: NodeSpec) -> Self {
         let (updates, updates_rx) = mpsc::unbounded_channel();
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
-        let (status_tx, status) = watch::channel(NodeStatus::Absent);
+        let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
         let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
         let persistent_in = (!spec.mode.is_ephemeral()).then(|| spec.client.downgrade());
@@ -69,8 +69,8 @@ impl NodeKeeper {
 
     /// Waits until the znode exists for the first time, or returns the error that stopped the task.
     pub(crate) async fn wait_until_created(&mut self) -> Result<(), Error> {
-        match self.status.wait_for(|status| !matches!(status, NodeStatus::Absent)).await.as_deref() {
-            Ok(NodeStatus::Ended(error)) => Err(error.clone()),
+        match self.status.wait_for(|status| !matches!(status, PersistentNodeStatus::Absent)).await.as_deref() {
+            Ok(PersistentNodeStatus::Ended(error)) => Err(error.clone()),
             Ok(_) => Ok(()),
             Err(_) => Err(Error::lost(&self.path, LossReason::SessionClosed)),
         }
@@ -80,13 +80,13 @@ impl NodeKeeper {
         &self.path
     }
 
-    pub(crate) fn status(&self) -> watch::Receiver<NodeStatus> {
+    pub(crate) fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.status.clone()
     }
 
     /// Returns a guard that delays the deletion on drop, for a caller that must delete a child znode first.
-    pub(crate) fn keep_alive(&self) -> KeepAliveGuard {
-        KeepAliveGuard { _remove_tx: self.remove_tx.clone() }
+    pub(crate) fn keep_alive(&self) -> NodeKeepAliveGuard {
+        NodeKeepAliveGuard { _remove_tx: self.remove_tx.clone() }
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
@@ -109,7 +109,7 @@ impl NodeKeeper {
     /// Returns the error that stopped the task.
     fn fatal_error(&self) -> Error {
         match &*self.status.borrow() {
-            NodeStatus::Ended(error) => error.clone(),
+            PersistentNodeStatus::Ended(error) => error.clone(),
             _ => Error::lost(&self.path, LossReason::SessionClosed),
         }
     }
@@ -156,7 +156,7 @@ async fn run(
     spec: NodeSpec,
     mut desired: DesiredData,
     mut remove_rx: mpsc::UnboundedReceiver<ReplySender>,
-    status: watch::Sender<NodeStatus>,
+    status: watch::Sender<PersistentNodeStatus>,
 ) {
     let client = spec.client.clone();
     let mut reconciler = NodeReconciler::new(NodeSpec { client: client.bind_session(), ..spec });
@@ -171,7 +171,7 @@ async fn run(
         }
         error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => {
             debug!(path = reconciler.path(), %error, "stopped maintaining znode");
-            status.send_replace(NodeStatus::Ended(error));
+            status.send_replace(PersistentNodeStatus::Ended(error));
         }
     }
 }
@@ -184,9 +184,9 @@ async fn reconcile_forever(
     client: &Client,
     reconciler: &mut NodeReconciler,
     desired: &mut DesiredData,
-    status: &watch::Sender<NodeStatus>,
+    status: &watch::Sender<PersistentNodeStatus>,
 ) -> Error {
-    let set_status = |new: NodeStatus| {
+    let set_status = |new: PersistentNodeStatus| {
         status.send_replace(new);
     };
     loop {
@@ -200,7 +200,7 @@ async fn reconcile_forever(
                 }
             }
             Err(Error::SessionExpired) => {
-                set_status(NodeStatus::Absent);
+                set_status(PersistentNodeStatus::Absent);
                 match next_session(client) {
                     Ok(session) => reconciler.switch_session(session),
                     Err(error) => return error,

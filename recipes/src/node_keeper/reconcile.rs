@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::spec::{NodeSpec, NodeStatus, OnConflict};
+use super::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, NodeIdentity};
@@ -83,7 +83,7 @@ impl NodeReconciler {
     pub(crate) async fn reconcile(
         &mut self,
         mut desired_data: impl FnMut() -> Bytes,
-        set_status: impl Fn(NodeStatus),
+        set_status: impl Fn(PersistentNodeStatus),
     ) -> Result<(), Error> {
         self.spec.data = desired_data();
         if self.cleanup.is_none() && !self.was_established {
@@ -94,7 +94,7 @@ impl NodeReconciler {
             let (data, stat) = match self.read().await {
                 Ok(found) => found,
                 Err(error) if error.is_no_node() => {
-                    set_status(NodeStatus::Absent);
+                    set_status(PersistentNodeStatus::Absent);
                     self.in_doubt &= !self.is_synced;
                     // The data may have changed during a long wait for the path.
                     self.spec.data = desired_data();
@@ -104,7 +104,7 @@ impl NodeReconciler {
                 Err(error) => return Err(error.into()),
             };
             if !self.is_owned(&stat) {
-                set_status(NodeStatus::Absent);
+                set_status(PersistentNodeStatus::Absent);
                 self.disarm_cleanup();
                 self.resolve_conflict(&stat).await?;
                 continue;
@@ -114,7 +114,7 @@ impl NodeReconciler {
                 continue;
             }
             self.was_established = true;
-            set_status(NodeStatus::Present { session: self.spec.client.session_id() });
+            set_status(PersistentNodeStatus::Present { session: self.spec.client.session_id() });
             return Ok(());
         }
     }

@@ -18,14 +18,14 @@ use crate::reliable_write::parents::ParentPolicy;
 /// # let server = Server::start().await?;
 /// # let client = Client::connect(server.connect_string()).await?;
 /// # let other = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{PersistentNode, NodeStatus, OnConflict, persistent_node::PersistentNodeKind};
+/// use menagerie_recipes::{PersistentNode, PersistentNodeStatus, OnConflict, persistent_node::PersistentNodeKind};
 /// let old = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "old").on(&client).await?;
 /// let new = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "new")
 ///     .on(&other)
 ///     .on_conflict(OnConflict::Replace)
 ///     .await?;
 /// assert_eq!(other.get_data("/owner").await?.0, "new");
-/// old.status().wait_for(|status| matches!(status, NodeStatus::Absent)).await?; // until the new owner leaves
+/// old.status().wait_for(|status| matches!(status, PersistentNodeStatus::Absent)).await?; // until the new owner leaves
 /// # Ok(())
 /// # }
 /// ```
@@ -45,17 +45,18 @@ pub enum OnConflict {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Group, NodeStatus};
+/// use menagerie_recipes::{Group, PersistentNodeStatus};
 /// let me = Group::join("/workers", "host-7").on(&client).await?;
 /// let mut status = me.status();
-/// assert!(matches!(*status.borrow_and_update(), NodeStatus::Present { session } if session == client.session_id()));
+/// let current = client.session_id();
+/// assert!(matches!(*status.borrow_and_update(), PersistentNodeStatus::Present { session } if session == current));
 /// client.close().await?;
-/// status.wait_for(|status| matches!(status, NodeStatus::Ended(_))).await?;
+/// status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub enum NodeStatus {
+pub enum PersistentNodeStatus {
     /// The znode has not been created yet, is being recreated, or its path is taken by another session.
     Absent,
     /// The znode exists, as far as the client knows.

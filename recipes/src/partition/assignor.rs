@@ -14,10 +14,10 @@ use tracing::debug;
 use super::assignment::{PartitionAssignment, assign_items};
 use super::item_task::{OfferSender, PartitionItemTask, PartitionMemberOptions};
 use super::membership::{MembershipSnapshot, MembershipStream};
-use super::share::RecallSignal;
+use super::share::ShareRecallSignal;
 use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::NodeStatus;
+use crate::node_keeper::spec::PersistentNodeStatus;
 
 /// A request from a member's handle to its assignor.
 pub(super) enum AssignorCommand {
@@ -79,7 +79,7 @@ impl PartitionItemTasks {
         let (recall, recalled) = watch::channel(false);
         self.recalls.insert(item.clone(), recall);
         let (client, options, offers) = (client.clone(), Arc::clone(options), self.offers.clone());
-        let task = PartitionItemTask { client, item, options, recall: RecallSignal(recalled), offers };
+        let task = PartitionItemTask { client, item, options, recall: ShareRecallSignal(recalled), offers };
         self.running.push(Box::pin(async move {
             let outcome = task.run().await;
             (task.item, outcome)
@@ -172,9 +172,9 @@ fn is_loss(error: &Error) -> bool {
 }
 
 /// Waits until the member's znode can no longer be maintained, and returns the cause.
-async fn wait_for_failure(path: &str, status: &mut watch::Receiver<NodeStatus>) -> Error {
-    match status.wait_for(|status| matches!(status, NodeStatus::Ended(_))).await.as_deref() {
-        Ok(NodeStatus::Ended(error)) => error.clone(),
+async fn wait_for_failure(path: &str, status: &mut watch::Receiver<PersistentNodeStatus>) -> Error {
+    match status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await.as_deref() {
+        Ok(PersistentNodeStatus::Ended(error)) => error.clone(),
         _ => Error::lost(path, LossReason::SessionClosed),
     }
 }

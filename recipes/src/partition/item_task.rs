@@ -9,7 +9,7 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
-use super::share::{PartitionShareGuard, RecallSignal, ReleaseReply, ShareOffer};
+use super::share::{PartitionShareGuard, PartitionShareOffer, ReleaseReply, ShareRecallSignal};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
@@ -32,19 +32,19 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type OfferSender = mpsc::UnboundedSender<Result<ShareOffer, Error>>;
+pub(super) type OfferSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemTask {
     pub(super) client: Client,
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
-    pub(super) recall: RecallSignal,
+    pub(super) recall: ShareRecallSignal,
     pub(super) offers: OfferSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
-struct ReleasedShare {
+struct ReleasedPartitionShare {
     held: HeldResource,
     reply: Option<ReleaseReply>,
 }
@@ -108,12 +108,12 @@ impl PartitionItemTask {
 
     /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
     /// revoked.
-    async fn offer_share(&self, held: HeldResource) -> Option<ReleasedShare> {
+    async fn offer_share(&self, held: HeldResource) -> Option<ReleasedPartitionShare> {
         let held = Arc::new(held);
         let _release_on_drop = ReleaseOnDrop(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
-        let offer = ShareOffer::new(share);
+        let offer = PartitionShareOffer::new(share);
         // A failed send means that `PartitionShareStream` was dropped, so the assignor is stopping too.
         drop(self.offers.send(Ok(offer.clone())));
         let reply = tokio::select! {
@@ -133,7 +133,7 @@ impl PartitionItemTask {
             return None;
         };
         let held = Arc::into_inner(held)?;
-        Some(ReleasedShare { held, reply: reply.ok() })
+        Some(ReleasedPartitionShare { held, reply: reply.ok() })
     }
 
     async fn recalled_or_lost(&self, held: &HeldResource) {

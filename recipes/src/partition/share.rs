@@ -38,7 +38,7 @@ pub struct PartitionShareGuard {
     item: String,
     // Must be declared, and so dropped, before `released`: closing that channel signals that this `Arc` is gone.
     held: Arc<HeldResource>,
-    recall: RecallSignal,
+    recall: ShareRecallSignal,
     released: oneshot::Sender<ReleaseReply>,
 }
 
@@ -48,7 +48,7 @@ impl PartitionShareGuard {
     pub(super) fn new(
         item: String,
         held: Arc<HeldResource>,
-        recall: RecallSignal,
+        recall: ShareRecallSignal,
     ) -> (Self, oneshot::Receiver<ReleaseReply>) {
         let (released, on_release) = oneshot::channel();
         (PartitionShareGuard { item, held, recall, released }, on_release)
@@ -125,9 +125,9 @@ impl Deref for PartitionShareGuard {
 /// A signal that a share must be released, because its item was reassigned or the member is leaving. The assignor holds
 /// the sender, and dropping it also counts as a recall.
 #[derive(Debug, Clone)]
-pub(super) struct RecallSignal(pub(super) watch::Receiver<bool>);
+pub(super) struct ShareRecallSignal(pub(super) watch::Receiver<bool>);
 
-impl RecallSignal {
+impl ShareRecallSignal {
     pub(super) async fn wait(&self) {
         // An error means that the assignor has stopped, which counts as a recall.
         drop(self.0.clone().wait_for(|is_recalled| *is_recalled).await);
@@ -140,11 +140,11 @@ impl RecallSignal {
 
 /// A share that is queued for the application. It can be withdrawn until the application receives it.
 #[derive(Debug, Clone)]
-pub(super) struct ShareOffer(Arc<Mutex<Option<PartitionShareGuard>>>);
+pub(super) struct PartitionShareOffer(Arc<Mutex<Option<PartitionShareGuard>>>);
 
-impl ShareOffer {
+impl PartitionShareOffer {
     pub(super) fn new(share: PartitionShareGuard) -> Self {
-        ShareOffer(Arc::new(Mutex::new(Some(share))))
+        PartitionShareOffer(Arc::new(Mutex::new(Some(share))))
     }
 
     /// Takes the share out, either to deliver or to withdraw it. Only the first call returns `Some`.

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::PartitionShareGuard;
 use super::assignment::PartitionAssignment;
 use super::assignor::AssignorCommand;
-use super::share::ShareOffer;
+use super::share::PartitionShareOffer;
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossSignal;
@@ -45,7 +45,7 @@ use crate::guard::monitor::LossSignal;
 pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
-    offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
+    offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
     commands: mpsc::UnboundedSender<AssignorCommand>,
     assignment: watch::Receiver<PartitionAssignment>,
 }
@@ -53,7 +53,7 @@ pub struct PartitionShareStream {
 impl PartitionShareStream {
     pub(super) fn new(
         path: String,
-        offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
+        offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
         commands: mpsc::UnboundedSender<AssignorCommand>,
         assignment: watch::Receiver<PartitionAssignment>,
     ) -> Self {

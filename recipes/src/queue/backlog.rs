@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 use super::config::QueueConfig;
-use super::hidden_locks::HiddenLocks;
+use super::hidden_locks::UnwatchableItemLocks;
 use super::item_index::ItemIndex;
 use super::item_name::ItemSortKey;
 use crate::common::error::Error;
@@ -93,7 +93,7 @@ struct QueueView {
     items: ChildTracker,
     locks: ChildTracker,
     index: ItemIndex,
-    hidden: HiddenLocks,
+    hidden: UnwatchableItemLocks,
 }
 
 /// The result of searching the backlog for a free item.
@@ -136,7 +136,7 @@ impl Drop for ReservedItem {
 }
 
 /// The input that must be fetched from the server before an item can be picked.
-enum MissingPickInput {
+enum MissingItemPickInput {
     Lists(Box<QueueView>),
     Time,
 }
@@ -167,9 +167,9 @@ impl BacklogCache {
             // An error drops the view and its watches, so wake the takes that depend on them.
             match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
-                Err(MissingPickInput::Time) => now_ms = Some(config.now_ms(client).await?),
-                Err(MissingPickInput::Lists(view)) => {
-                    let mut guard = ViewRefreshGuard { backlog: self, view: Some(view) };
+                Err(MissingItemPickInput::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(MissingItemPickInput::Lists(view)) => {
+                    let mut guard = QueueViewRefreshGuard { backlog: self, view: Some(view) };
                     if let Some(view) = &mut guard.view {
                         view.refresh(config, client, is_waiting).await?;
                     }
@@ -183,23 +183,23 @@ impl BacklogCache {
         config: &QueueConfig,
         tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<ItemPickOutcome, MissingPickInput>, Error> {
+    ) -> Result<Result<ItemPickOutcome, MissingItemPickInput>, Error> {
         let mut state = self.state();
         let mut view = state.view.take().unwrap_or_else(|| Box::new(QueueView::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
-            return Ok(Err(MissingPickInput::Lists(view)));
+            return Ok(Err(MissingItemPickInput::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
-            return Ok(Err(MissingPickInput::Time));
+            return Ok(Err(MissingItemPickInput::Time));
         }
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         let mut recheck_in = None;
         if view.index.has_due() {
             if !view.apply_lock_events(&mut context, &mut state.missed) {
-                return Ok(Err(MissingPickInput::Lists(view)));
+                return Ok(Err(MissingItemPickInput::Lists(view)));
             }
             recheck_in = view.hidden.recheck_in();
         }
@@ -219,12 +219,12 @@ impl BacklogCache {
 }
 
 /// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
-struct ViewRefreshGuard<'a> {
+struct QueueViewRefreshGuard<'a> {
     backlog: &'a BacklogCache,
     view: Option<Box<QueueView>>,
 }
 
-impl Drop for ViewRefreshGuard<'_> {
+impl Drop for QueueViewRefreshGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.backlog.state();
         // If another take installed its own view in the meantime, keep that one.
@@ -257,7 +257,7 @@ fn pick_random<'a>(first: &'a ItemSortKey, others: impl Iterator<Item = &'a Item
 impl QueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
-        QueueView { items, locks, index: ItemIndex::new(config.layout), hidden: HiddenLocks::default() }
+        QueueView { items, locks, index: ItemIndex::new(config.layout), hidden: UnwatchableItemLocks::default() }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.

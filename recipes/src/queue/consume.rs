@@ -20,7 +20,7 @@ use super::take::QueueConsumer;
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::run_attempt;
-use crate::execution::drain::{DEFAULT_GRACE_PERIOD, Drainable, run_and_drain};
+use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::retry_policy::RetryPolicy;
 use crate::guard::fence::FencingToken;
@@ -157,7 +157,7 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
         let ConsumeBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
         let shutdown = ShutdownSignal::from_future(shutdown.map(drop));
         let (cancel, cancelled) = oneshot::channel::<Infallible>();
-        let runner = Arc::new(ItemRunner {
+        let runner = Arc::new(QueueConsumerContext {
             handler,
             timeout,
             retry,
@@ -182,17 +182,17 @@ impl<T> fmt::Debug for ConsumeBuilder<T> {
 
 struct RunningConsumer<T> {
     work: BoxFuture<'static, Result<(), Error>>,
-    runner: Arc<ItemRunner<T>>,
+    runner: Arc<QueueConsumerContext<T>>,
     /// Dropping this sender cancels the handlers.
     cancel: Option<oneshot::Sender<Infallible>>,
 }
 
-impl<T> Drainable for RunningConsumer<T> {
+impl<T> DrainableJobConsumer for RunningConsumer<T> {
     fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
         &mut self.work
     }
 
-    // `ItemRunner` follows the shutdown signal itself.
+    // `QueueConsumerContext` follows the shutdown signal itself.
     fn stop_taking(&mut self) {}
 
     fn has_started_jobs(&self) -> bool {
@@ -205,7 +205,7 @@ impl<T> Drainable for RunningConsumer<T> {
 }
 
 /// The settings and signals that the tasks of one consumer share.
-struct ItemRunner<T> {
+struct QueueConsumerContext<T> {
     handler: ItemHandler<T>,
     timeout: Option<Duration>,
     retry: RetryPolicy,
@@ -216,7 +216,7 @@ struct ItemRunner<T> {
     cancelled: ShutdownSignal,
 }
 
-impl<T: Send + Sync + 'static> ItemRunner<T> {
+impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     /// Takes and processes items until shutdown, and then waits until every item is settled.
     async fn consume(self: Arc<Self>, mut prefetcher: Prefetcher<T>) -> Result<(), Error> {
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();

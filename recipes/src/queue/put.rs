@@ -16,9 +16,9 @@ use super::item_name::ItemAttributes;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::sequential::SeriesTail;
+use crate::reliable_write::sequential::SequentialSeriesTail;
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, Callers};
+use crate::session::combiner::{self, CombinerCallers};
 use crate::session::timeout::WaitTimeout;
 use crate::watch::child_tracker::ChildTracker;
 
@@ -107,7 +107,7 @@ impl QueuePutBuilder {
 }
 
 /// Commits the bounded puts of one session one at a time. Concurrent ones would all but one fail their version check.
-async fn put_in_order(client: Client, callers: Callers<PreparedPut, ()>) -> Infallible {
+async fn put_in_order(client: Client, callers: CombinerCallers<PreparedPut, ()>) -> Infallible {
     loop {
         let (id, put) = callers.oldest().await;
         tokio::select! {
@@ -150,7 +150,9 @@ impl PreparedPut {
                 Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
-            if version.is_some_and(|version| tail.as_ref().is_some_and(|tail: &SeriesTail| tail.version != version)) {
+            if version
+                .is_some_and(|version| tail.as_ref().is_some_and(|tail: &SequentialSeriesTail| tail.version != version))
+            {
                 tail = series.tail().await?;
                 continue;
             }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Call, Client, CloseDelay, CreatedNode, Version, WeakClient};
+use menagerie_core::client::{self, Call, Client, ClientCloseDelayGuard, CreatedNode, Version, WeakClient};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -221,7 +221,7 @@ struct CleanupRequest {
     /// The first delete attempt, if it was sent when the request was submitted.
     first_attempt: Option<Call<()>>,
     /// Held from the submission until the result, if the znode is not ephemeral.
-    close_delay: Option<CloseDelay>,
+    close_delay: Option<ClientCloseDelayGuard>,
     done: watch::Sender<Option<CleanupResult>>,
 }
 

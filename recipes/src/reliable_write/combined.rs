@@ -11,11 +11,11 @@ use super::parents::ParentPolicy;
 use super::register::CasRegister;
 use crate::common::error::Error;
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CallerId, Callers};
+use crate::session::combiner::{self, CallerId, CombinerCallers};
 
 /// A register whose concurrent updates are combined.
 #[derive(Clone)]
-pub(crate) struct CombinedRegister {
+pub(crate) struct BatchingCasRegister {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) without_receipts: bool,
@@ -31,14 +31,14 @@ struct RegisterUpdate {
 type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
-struct BatchPlan {
+struct RegisterUpdatePlan {
     /// Each caller with the value that its update was applied to.
     inputs: Vec<(CallerId, Bytes)>,
     /// The final value and the caller that produced it, or `None` if every update declined to write.
     write: Option<(CallerId, Bytes)>,
 }
 
-impl CombinedRegister {
+impl BatchingCasRegister {
     /// Atomically replaces the value with the result of `apply`, and returns the value before. If `apply` returns
     /// `None`, the value stays as it is. A missing znode has the value `initial`.
     ///
@@ -55,7 +55,7 @@ impl CombinedRegister {
         let update = &RegisterUpdate { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
             let options = format!("{} {:?}", self.without_receipts, self.parents);
-            let start = |callers| CombinedRegister { client: session.clone(), ..self.clone() }.serve(callers);
+            let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
             combiner::call(&session, &self.path, options, update.clone(), start).await
         };
         match across_sessions(&self.client, update_in).await {
@@ -64,7 +64,7 @@ impl CombinedRegister {
         }
     }
 
-    async fn serve(self, callers: Callers<RegisterUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CombinerCallers<RegisterUpdate, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // A receipt covers one applied write, so each batch needs its own register.
@@ -83,7 +83,7 @@ impl CombinedRegister {
 /// `batch`.
 async fn commit_batch(
     register: &mut CasRegister<'_>,
-    callers: &Callers<RegisterUpdate, Bytes>,
+    callers: &CombinerCallers<RegisterUpdate, Bytes>,
     batch: &mut Vec<CallerId>,
 ) -> Result<(), Error> {
     let mut current = register.read().await?;
@@ -92,7 +92,7 @@ async fn commit_batch(
         let updates = callers.waiting();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let BatchPlan { inputs, write } = plan(value.clone(), &updates);
+        let RegisterUpdatePlan { inputs, write } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (write, &current) {
             (Some((writer, data)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
@@ -126,7 +126,7 @@ async fn commit_batch(
     }
 }
 
-fn plan(mut value: Bytes, updates: &[(CallerId, RegisterUpdate)]) -> BatchPlan {
+fn plan(mut value: Bytes, updates: &[(CallerId, RegisterUpdate)]) -> RegisterUpdatePlan {
     let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
     for (id, update) in updates {
         inputs.push((*id, value.clone()));
@@ -134,5 +134,5 @@ fn plan(mut value: Bytes, updates: &[(CallerId, RegisterUpdate)]) -> BatchPlan {
             (value, writer) = (next, Some(*id));
         }
     }
-    BatchPlan { inputs, write: writer.map(|writer| (writer, value)) }
+    RegisterUpdatePlan { inputs, write: writer.map(|writer| (writer, value)) }
 }

@@ -103,7 +103,8 @@ impl Schedule {
     {
         let Some(held) = shutdown.run_until_requested(self.campaign(session)).await.transpose()? else { return Ok(()) };
         let mut runs = ActiveRuns::new(self.stop_grace);
-        let term = LeaderTerm { schedule: self, held, shutdown, clock: TickClock::new(self.manual_clock.clone()) };
+        let term =
+            ScheduleLeaderTerm { schedule: self, held, shutdown, clock: TickClock::new(self.manual_clock.clone()) };
         let ended = tokio::select! {
             biased;
             loss = term.held.lost() => Err(Error::lost(&self.path, loss)),
@@ -207,14 +208,14 @@ impl Schedule {
 }
 
 /// One leadership of a runner. Every write of the status is fenced, so the leader is its only writer.
-struct LeaderTerm<'s> {
+struct ScheduleLeaderTerm<'s> {
     schedule: &'s Schedule,
     held: HeldResource,
     shutdown: &'s ShutdownSignal,
     clock: TickClock,
 }
 
-impl LeaderTerm<'_> {
+impl ScheduleLeaderTerm<'_> {
     /// Starts and records ticks. Returns `Ok` once shutdown is requested and all runs are recorded.
     async fn lead<'a, F, W>(&self, runs: &mut ActiveRuns<'a>, handler: &mut F) -> Result<(), Error>
     where

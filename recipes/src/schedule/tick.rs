@@ -35,7 +35,8 @@ impl Tick {
         self.scheduled
     }
 
-    /// Returns `<path>@<scheduled time>`, for use as an [idempotency key](crate::master_worker::Submit::key).
+    /// Returns `<path>@<scheduled time>`, for use as an [idempotency
+    /// key](crate::master_worker::SubmitTaskBuilder::key).
     pub fn key(&self) -> String {
         format!("{}@{}", self.path, self.scheduled)
     }

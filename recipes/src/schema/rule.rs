@@ -15,9 +15,9 @@ use crate::common::error::Error;
 /// ```
 /// # use bytes::Bytes;
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{FlagRequirement, Schema};
+/// use menagerie_recipes::schema::{ZnodeFlagRule, Schema};
 /// let schema = Schema::new()
-///     .rule("/workers/*", |rule| rule.ephemeral(FlagRequirement::Must).sequential(FlagRequirement::MustNot))?;
+///     .rule("/workers/*", |rule| rule.ephemeral(ZnodeFlagRule::Must).sequential(ZnodeFlagRule::MustNot))?;
 /// let create = |mode| schema.check_create("/workers/host-7", &Bytes::new(), mode);
 /// assert!(create(CreateMode::Ephemeral).is_ok());
 /// assert!(create(CreateMode::Persistent).is_err(), "the znode must be ephemeral");
@@ -25,7 +25,7 @@ use crate::common::error::Error;
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum FlagRequirement {
+pub enum ZnodeFlagRule {
     /// The property is required.
     Must,
     /// The property is optional.
@@ -51,8 +51,8 @@ pub enum FlagRequirement {
 #[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct SchemaRule {
     pattern: PathPattern,
-    ephemeral: FlagRequirement,
-    sequential: FlagRequirement,
+    ephemeral: ZnodeFlagRule,
+    sequential: ZnodeFlagRule,
     is_deletable: bool,
     validator: Option<DataValidator>,
 }
@@ -62,18 +62,18 @@ type DataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 impl SchemaRule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
         let pattern = PathPattern::parse(pattern)?;
-        let (ephemeral, sequential) = (FlagRequirement::May, FlagRequirement::May);
+        let (ephemeral, sequential) = (ZnodeFlagRule::May, ZnodeFlagRule::May);
         Ok(SchemaRule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }
 
     /// Sets whether new znodes must, may or must not be ephemeral.
-    pub fn ephemeral(mut self, allowed: FlagRequirement) -> Self {
+    pub fn ephemeral(mut self, allowed: ZnodeFlagRule) -> Self {
         self.ephemeral = allowed;
         self
     }
 
     /// Sets whether new znodes must, may or must not be sequential.
-    pub fn sequential(mut self, allowed: FlagRequirement) -> Self {
+    pub fn sequential(mut self, allowed: ZnodeFlagRule) -> Self {
         self.sequential = allowed;
         self
     }
@@ -127,11 +127,11 @@ impl SchemaRule {
     }
 }
 
-impl FlagRequirement {
+impl ZnodeFlagRule {
     fn check(self, has_property: bool, property: &str) -> Result<(), String> {
         match self {
-            FlagRequirement::Must if !has_property => Err(format!("it must be {property}")),
-            FlagRequirement::MustNot if has_property => Err(format!("it must not be {property}")),
+            ZnodeFlagRule::Must if !has_property => Err(format!("it must be {property}")),
+            ZnodeFlagRule::MustNot if has_property => Err(format!("it must not be {property}")),
             _ => Ok(()),
         }
     }

@@ -19,15 +19,15 @@ pub(crate) type CallerId = u64;
 
 /// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
 /// replies.
-pub(crate) struct Callers<Q, R>(Arc<CallerQueue<Q, R>>);
+pub(crate) struct CombinerCallers<Q, R>(Arc<CombinerCallQueue<Q, R>>);
 
-struct CallerQueue<Q, R> {
-    state: Mutex<CallerQueueState<Q, R>>,
+struct CombinerCallQueue<Q, R> {
+    state: Mutex<CombinerCallQueueState<Q, R>>,
     /// Notified when a caller arrives or leaves.
     changed: Notify,
 }
 
-struct CallerQueueState<Q, R> {
+struct CombinerCallQueueState<Q, R> {
     waiting: BTreeMap<CallerId, (Q, oneshot::Sender<Result<R, Error>>)>,
     next_id: CallerId,
     /// Whether the worker was dropped, for example with its runtime.
@@ -38,10 +38,10 @@ struct CallerQueueState<Q, R> {
 type WorkerKey = (String, String, String);
 
 /// A session's running workers, stored as a client extension.
-struct CombinerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningCombiner<Q, R>>>);
+struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningCallCombiner<Q, R>>>);
 
-struct RunningCombiner<Q, R> {
-    queue: Arc<CallerQueue<Q, R>>,
+struct RunningCallCombiner<Q, R> {
+    queue: Arc<CombinerCallQueue<Q, R>>,
     /// The number of calls that have not returned, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
@@ -49,10 +49,10 @@ struct RunningCombiner<Q, R> {
 }
 
 /// Removes a call from its queue on drop.
-struct PendingCall<Q, R> {
-    registry: Arc<CombinerRegistry<Q, R>>,
+struct PendingCombinerCall<Q, R> {
+    registry: Arc<CallCombinerRegistry<Q, R>>,
     key: WorkerKey,
-    queue: Arc<CallerQueue<Q, R>>,
+    queue: Arc<CombinerCallQueue<Q, R>>,
     id: CallerId,
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn call<Q, R, W>(
     path: &str,
     options: String,
     request: Q,
-    start: impl FnOnce(Callers<Q, R>) -> W,
+    start: impl FnOnce(CombinerCallers<Q, R>) -> W,
 ) -> Result<R, Error>
 where
     Q: Send + 'static,
@@ -77,7 +77,7 @@ where
         // This request fails with the error that ended the session.
         client.exists(path).await?;
     }
-    let registry = client.extension(|| CombinerRegistry::<Q, R>(Mutex::default()));
+    let registry = client.extension(|| CallCombinerRegistry::<Q, R>(Mutex::default()));
     let key = (client.complete_path("/"), path.to_owned(), options);
     let mut stopped = None;
     let queue = {
@@ -85,15 +85,15 @@ where
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
-            RunningCombiner { queue: Arc::new(CallerQueue::new()), calls: 0, _stop: stop }
+            RunningCallCombiner { queue: Arc::new(CombinerCallQueue::new()), calls: 0, _stop: stop }
         });
         worker.calls += 1;
         Arc::clone(&worker.queue)
     };
     let (id, reply) = queue.push(request);
-    let _call = PendingCall { registry, key, queue: Arc::clone(&queue), id };
+    let _call = PendingCombinerCall { registry, key, queue: Arc::clone(&queue), id };
     if let Some(stopped) = stopped {
-        let worker = start(Callers(queue));
+        let worker = start(CombinerCallers(queue));
         client.spawn(async move {
             tokio::select! {
                 biased;
@@ -111,7 +111,7 @@ where
     }
 }
 
-impl<Q, R> Callers<Q, R> {
+impl<Q, R> CombinerCallers<Q, R> {
     /// Waits until a caller is waiting, and returns the oldest one's id and request.
     pub(crate) async fn oldest(&self) -> (CallerId, Q)
     where
@@ -151,7 +151,7 @@ impl<Q, R> Callers<Q, R> {
         }
     }
 
-    async fn wait_for<T>(&self, find: impl Fn(&CallerQueueState<Q, R>) -> Option<T>) -> T {
+    async fn wait_for<T>(&self, find: impl Fn(&CombinerCallQueueState<Q, R>) -> Option<T>) -> T {
         loop {
             let found = find(&lock(&self.0.state));
             match found {
@@ -162,7 +162,7 @@ impl<Q, R> Callers<Q, R> {
     }
 }
 
-impl<Q, R> Drop for Callers<Q, R> {
+impl<Q, R> Drop for CombinerCallers<Q, R> {
     fn drop(&mut self) {
         let mut state = lock(&self.0.state);
         state.is_stopped = true;
@@ -170,10 +170,10 @@ impl<Q, R> Drop for Callers<Q, R> {
     }
 }
 
-impl<Q, R> CallerQueue<Q, R> {
+impl<Q, R> CombinerCallQueue<Q, R> {
     fn new() -> Self {
-        let state = CallerQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
-        CallerQueue { state: Mutex::new(state), changed: Notify::new() }
+        let state = CombinerCallQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
+        CombinerCallQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn push(&self, request: Q) -> (CallerId, oneshot::Receiver<Result<R, Error>>) {
@@ -189,7 +189,7 @@ impl<Q, R> CallerQueue<Q, R> {
     }
 }
 
-impl<Q, R> Drop for PendingCall<Q, R> {
+impl<Q, R> Drop for PendingCombinerCall<Q, R> {
     fn drop(&mut self) {
         let _request = lock(&self.queue.state).waiting.remove(&self.id);
         self.queue.changed.notify_one();

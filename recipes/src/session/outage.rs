@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, State, UnavailableReason, WeakClient};
+use menagerie_core::client::{Client, ClientUnavailableReason, State, WeakClient};
 use tokio::time::Instant;
 
 use crate::common::error::Error;
@@ -76,7 +76,7 @@ fn deadline(client: &Client, began: Instant) -> Instant {
         _ if client.state() == State::ConnectedReadOnly => began + timeout,
         (Some(valid_until), _) => valid_until.into(),
         // A new session has not been established yet.
-        (None, Some(UnavailableReason::NoServer { since: Some(since), .. })) => Instant::from(since) + timeout,
+        (None, Some(ClientUnavailableReason::NoServer { since: Some(since), .. })) => Instant::from(since) + timeout,
         (None, _) => began + timeout,
     };
     silence_ends.max(began + timeout / MIN_WAIT_DIVISOR)

@@ -87,7 +87,7 @@ impl<T> fmt::Debug for ValueChangeStream<T> {
 
 /// The state of the znode that was last reported to the application.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LastReportedState {
+enum LastReportedValueState {
     Nothing,
     /// The znode's czxid and mzxid. Recreating the znode changes the first, and every write changes the second.
     Write(Zxid, Zxid),
@@ -100,7 +100,7 @@ pub(super) struct ValueWatcher<T> {
     client: Client,
     path: String,
     codec: DynCodec<T>,
-    last_reported: LastReportedState,
+    last_reported: LastReportedValueState,
     /// The watch set by the last read.
     watch: Option<OneshotWatch>,
     is_finished: bool,
@@ -108,7 +108,14 @@ pub(super) struct ValueWatcher<T> {
 
 impl<T> ValueWatcher<T> {
     pub(super) fn new(client: Client, path: String, codec: DynCodec<T>) -> Self {
-        ValueWatcher { client, path, codec, last_reported: LastReportedState::Nothing, watch: None, is_finished: false }
+        ValueWatcher {
+            client,
+            path,
+            codec,
+            last_reported: LastReportedValueState::Nothing,
+            watch: None,
+            is_finished: false,
+        }
     }
 
     /// Waits for the next unreported change. Cancel safe.
@@ -137,7 +144,7 @@ impl<T> ValueWatcher<T> {
         match self.client.get_data_and_watch(&self.path).await {
             Ok((data, stat, watch)) => {
                 self.watch = Some(watch);
-                let write = LastReportedState::Write(stat.czxid, stat.mzxid);
+                let write = LastReportedValueState::Write(stat.czxid, stat.mzxid);
                 let is_new = self.last_reported != write;
                 self.last_reported = write;
                 Ok(is_new.then(|| decode(&self.codec, &self.path, &data, &stat).map(ValueChange::Set)))
@@ -150,8 +157,8 @@ impl<T> ValueWatcher<T> {
     async fn watch_for_creation(&mut self) -> Result<Option<Result<ValueChange<T>, Error>>, client::Error> {
         let (None, watch) = self.client.exists_and_watch(&self.path).await? else { return Ok(None) };
         self.watch = Some(watch);
-        let is_new = self.last_reported != LastReportedState::Deletion;
-        self.last_reported = LastReportedState::Deletion;
+        let is_new = self.last_reported != LastReportedValueState::Deletion;
+        self.last_reported = LastReportedValueState::Deletion;
         Ok(is_new.then_some(Ok(ValueChange::Deleted)))
     }
 }

@@ -13,7 +13,7 @@ use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::combined::CombinedRegister;
+use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::binding::across_sessions;
@@ -87,7 +87,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         let data = self.encode(value)?;
         let SharedValue { without_receipts, parents, .. } = *self;
         let register =
-            CombinedRegister { client: self.client.clone(), path: self.path.clone(), without_receipts, parents };
+            BatchingCasRegister { client: self.client.clone(), path: self.path.clone(), without_receipts, parents };
         register.update(format!("setting {}", self.path), data.clone(), move |_| Some(data.clone())).await.map(drop)
     }
 

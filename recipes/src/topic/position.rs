@@ -9,7 +9,7 @@ use crate::common::number::{self, SequenceNumber, is_from_counter, synthetic_num
 
 /// The messages that a subscriber has skipped and not yet reported.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Gap {
+pub(super) struct SkippedTopicMessages {
     /// The number of messages that are known to have been skipped.
     pub(super) counted: u32,
     /// Whether an unknown number of further messages may have been skipped.
@@ -25,7 +25,7 @@ pub(super) struct TopicPosition {
     /// The highest synthetic number that directly follows this position. After the server's counter has overflowed,
     /// each message's number is derived from the zxid of the message before it.
     successor: SequenceNumber,
-    pub(super) gap: Gap,
+    pub(super) gap: SkippedTopicMessages,
 }
 
 impl TopicPosition {
@@ -46,7 +46,7 @@ impl TopicPosition {
         };
         // The first synthetic number of a directory is derived from the directory's own zxid.
         let successor = successor.max(synthetic_number(Zxid(epoch), 0));
-        let mut position = TopicPosition { epoch, next, successor, gap: Gap::default() };
+        let mut position = TopicPosition { epoch, next, successor, gap: SkippedTopicMessages::default() };
         position.enter(directory);
         position
     }

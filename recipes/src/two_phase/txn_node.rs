@@ -38,7 +38,7 @@ impl WatchedTwoPhaseRecord {
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum AckScope<'a> {
+pub(super) enum TwoPhaseAckScope<'a> {
     /// The named participant.
     Participant(&'a str),
     /// All participants.
@@ -47,12 +47,12 @@ pub(super) enum AckScope<'a> {
     NoParticipant,
 }
 
-impl AckScope<'_> {
+impl TwoPhaseAckScope<'_> {
     fn includes(self, name: &str) -> bool {
         match self {
-            AckScope::Participant(participant) => participant == name,
-            AckScope::All => true,
-            AckScope::NoParticipant => false,
+            TwoPhaseAckScope::Participant(participant) => participant == name,
+            TwoPhaseAckScope::All => true,
+            TwoPhaseAckScope::NoParticipant => false,
         }
     }
 }
@@ -190,7 +190,10 @@ impl TwoPhaseNode {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the transaction is undecided.
-    pub(super) async fn acknowledge(&self, scope: AckScope<'_>) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
+    pub(super) async fn acknowledge(
+        &self,
+        scope: TwoPhaseAckScope<'_>,
+    ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {
                 Err(Error::Client(error)) if error.is_no_node() => return Ok(None),

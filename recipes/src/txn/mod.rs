@@ -80,7 +80,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, Callers};
+use crate::session::combiner::{self, CombinerCallers};
 use commit::{CommitOutcome, TxnCommitter};
 
 pub use transaction::TxnContext;
@@ -197,7 +197,7 @@ async fn back_off(attempt: usize) {
 }
 
 /// Lets the transactions that conflicted on one znode retry one at a time. A turn ends when its sender is dropped.
-async fn grant_turns(callers: Callers<(), oneshot::Sender<Infallible>>) -> Infallible {
+async fn grant_turns(callers: CombinerCallers<(), oneshot::Sender<Infallible>>) -> Infallible {
     loop {
         let ((id, ()), (turn, ended)) = (callers.oldest().await, oneshot::channel());
         callers.reply(id, Ok(turn));

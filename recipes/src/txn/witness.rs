@@ -20,13 +20,13 @@ use crate::reliable_write::parents::{self, ParentPolicy};
 /// Dropping it deletes the znode. [`CommitWitness::recycle`] keeps the znode for the next commit.
 #[derive(Debug)]
 pub(super) struct CommitWitness {
-    node: WitnessNode,
-    pool: Arc<WitnessPool>,
+    node: CommitWitnessNode,
+    pool: Arc<CommitWitnessPool>,
     key: WitnessPoolKey,
 }
 
 #[derive(Debug)]
-struct WitnessNode {
+struct CommitWitnessNode {
     path: String,
     version: i32,
     cleanup: CleanupGuard,
@@ -38,14 +38,14 @@ type WitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct WitnessPool(Mutex<WitnessMap>);
+struct CommitWitnessPool(Mutex<WitnessMap>);
 
-type WitnessMap = BTreeMap<WitnessPoolKey, Vec<WitnessNode>>;
+type WitnessMap = BTreeMap<WitnessPoolKey, Vec<CommitWitnessNode>>;
 
 impl CommitWitness {
     /// Takes an unused witness from the session's pool, or creates one.
     pub(super) async fn acquire(client: &Client, directory: &str) -> Result<Self, Error> {
-        let pool = client.extension(WitnessPool::default);
+        let pool = client.extension(CommitWitnessPool::default);
         let key = (client.complete_path("/"), directory.to_owned());
         let pooled = pool.lock().get_mut(&key).and_then(Vec::pop);
         let node = match pooled {
@@ -93,7 +93,7 @@ impl CommitWitness {
     }
 }
 
-async fn create(client: &Client, directory: &str) -> Result<WitnessNode, Error> {
+async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, Error> {
     let path = path::join(directory, &random::guid().to_string());
     let cleanup = CleanupGuard::arm(client, CleanupTarget::Unique(path.clone()));
     loop {
@@ -104,10 +104,10 @@ async fn create(client: &Client, directory: &str) -> Result<WitnessNode, Error> 
             Err(error) => parents::prepare_create_retry(client, directory, ParentPolicy::Container, error).await?,
         }
     }
-    Ok(WitnessNode { path, version: 0, cleanup })
+    Ok(CommitWitnessNode { path, version: 0, cleanup })
 }
 
-impl WitnessPool {
+impl CommitWitnessPool {
     fn lock(&self) -> MutexGuard<'_, WitnessMap> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

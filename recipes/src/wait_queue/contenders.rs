@@ -16,7 +16,7 @@ use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
-use crate::guard::owner::OwnerHeader;
+use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{self, RevocationRequest};
 use crate::reliable_write::protected::NamingScheme;
 
@@ -202,7 +202,7 @@ async fn read_contenders(
 }
 
 fn decode(path: String, data: &Bytes, stat: &Stat) -> ContenderInfo {
-    let (header, body) = OwnerHeader::decode(data);
+    let (header, body) = DurableLockOwnerHeader::decode(data);
     let (payload, revocation) = revocation_request::split(&body);
     ContenderInfo {
         path,

@@ -20,7 +20,7 @@ use crate::session::binding::across_sessions;
 
 /// The parameters for claiming a single ephemeral znode.
 #[derive(Debug, Clone)]
-pub(crate) struct ExclusiveClaim {
+pub(crate) struct EphemeralNodeClaim {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) payload: Bytes,
@@ -31,21 +31,24 @@ pub(crate) struct ExclusiveClaim {
 }
 
 /// The result of a successful claim.
-pub(crate) struct AcquiredClaim {
+pub(crate) struct AcquiredEphemeralNode {
     pub(crate) held: HeldResource,
     /// The znode's data: the payload, a newline, and a GUID that is unique to this claim.
     pub(crate) data: Bytes,
 }
 
-impl ExclusiveClaim {
-    /// Like [`ExclusiveClaim::acquire`], but accepts an unbound client, and waits again after a session expiry.
-    pub(crate) async fn acquire_across_sessions(&self, hold_options: HoldOptions) -> Result<AcquiredClaim, Error> {
-        let attempt = |client| async move { ExclusiveClaim { client, ..self.clone() }.acquire(hold_options).await };
+impl EphemeralNodeClaim {
+    /// Like [`EphemeralNodeClaim::acquire`], but accepts an unbound client, and waits again after a session expiry.
+    pub(crate) async fn acquire_across_sessions(
+        &self,
+        hold_options: HoldOptions,
+    ) -> Result<AcquiredEphemeralNode, Error> {
+        let attempt = |client| async move { EphemeralNodeClaim { client, ..self.clone() }.acquire(hold_options).await };
         across_sessions(&self.client, attempt).await
     }
 
     /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
-    pub(crate) async fn acquire(&self, hold_options: HoldOptions) -> Result<AcquiredClaim, Error> {
+    pub(crate) async fn acquire(&self, hold_options: HoldOptions) -> Result<AcquiredEphemeralNode, Error> {
         let since = Instant::now();
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();
@@ -58,7 +61,10 @@ impl ExclusiveClaim {
         let node = OwnedNode { path: self.path.clone(), czxid };
         let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());
-        Ok(AcquiredClaim { held: HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options), data })
+        Ok(AcquiredEphemeralNode {
+            held: HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options),
+            data,
+        })
     }
 
     /// Creates the znode, waiting while another client owns it. Returns its czxid.

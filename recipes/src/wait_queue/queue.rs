@@ -3,7 +3,7 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, WaitLabelGuard};
+use menagerie_core::client::{AwaitedResourceGuard, Client};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
@@ -49,7 +49,7 @@ pub(crate) struct WaitQueueEntry {
     cleanup: Option<CleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
-    wait_label: WaitLabelGuard,
+    wait_label: AwaitedResourceGuard,
     /// When the contender started to join the queue.
     since: Instant,
 }

@@ -14,15 +14,15 @@ use crate::guard::monitor::{NodeLossFuture, OwnedNode, read_and_watch_node};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 
 /// A znode that is about to replace another one in a wait queue.
-pub(crate) struct ReplacementNode {
+pub(crate) struct WaitQueueReplacementNode {
     client: Client,
     path: String,
     mode: CreateMode,
 }
 
-impl ReplacementNode {
+impl WaitQueueReplacementNode {
     pub(crate) fn new(client: &Client, directory: &str, name: &str, mode: CreateMode) -> Self {
-        ReplacementNode { client: client.clone(), path: path::join(directory, name), mode }
+        WaitQueueReplacementNode { client: client.clone(), path: path::join(directory, name), mode }
     }
 
     /// Arms a cleanup for the replacement. Call this before the create, unless the znode is durable and must stay

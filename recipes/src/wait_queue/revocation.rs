@@ -5,7 +5,7 @@ use menagerie_core::client::{Client, Version};
 use super::contenders::{ContenderInfo, list};
 use crate::common::error::Error;
 use crate::common::retry;
-use crate::guard::owner::OwnerHeader;
+use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::reliable_write::protected::NamingScheme;
 
@@ -17,8 +17,8 @@ pub(crate) async fn request(
     format: RevocationFormat,
     reason: &str,
 ) -> Result<bool, Error> {
-    let header = holder.owner.clone().map(|owner| OwnerHeader { owner, token: Some(holder.token) });
-    let data = OwnerHeader::encode(header.as_ref(), &format.encode(&holder.payload, reason));
+    let header = holder.owner.clone().map(|owner| DurableLockOwnerHeader { owner, token: Some(holder.token) });
+    let data = DurableLockOwnerHeader::encode(header.as_ref(), &format.encode(&holder.payload, reason));
     let mut may_have_applied = false;
     loop {
         match client.set_data(&holder.path, data.clone(), Version::Any).await {

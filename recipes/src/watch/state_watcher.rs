@@ -13,7 +13,7 @@ use crate::common::error::Error;
 /// Reads a value from znodes, and signals when it must be reread.
 ///
 /// A session expiry needs no handling: it fires every watch, and the next read goes to the new session.
-pub(crate) trait StateSource: Send + 'static {
+pub(crate) trait ZnodeStateSource: Send + 'static {
     type State: Clone + PartialEq + Send + Sync + 'static;
 
     fn client(&self) -> &Client;
@@ -32,14 +32,14 @@ pub(crate) trait StateSource: Send + 'static {
 
 /// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
 /// disconnected.
-pub(crate) struct StateWatcher<S> {
+pub(crate) struct ZnodeStateWatcher<S> {
     state: watch::Receiver<S>,
     changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,
 }
 
-impl<S: Clone + PartialEq + Send + Sync + 'static> StateWatcher<S> {
+impl<S: Clone + PartialEq + Send + Sync + 'static> ZnodeStateWatcher<S> {
     /// Reads the initial state, then spawns a task that keeps it up to date. Cancel safe.
-    pub(crate) async fn open(mut source: impl StateSource<State = S>) -> Result<Self, Error> {
+    pub(crate) async fn open(mut source: impl ZnodeStateSource<State = S>) -> Result<Self, Error> {
         let (sender, state) = watch::channel(source.read().await?);
         let mut receiver = state.clone();
         receiver.mark_changed();
@@ -49,7 +49,7 @@ impl<S: Clone + PartialEq + Send + Sync + 'static> StateWatcher<S> {
             Some((now, receiver))
         });
         source.client().clone().spawn(run_watcher(source, sender));
-        Ok(StateWatcher { state, changes: Box::pin(changes.fuse()) })
+        Ok(ZnodeStateWatcher { state, changes: Box::pin(changes.fuse()) })
     }
 
     pub(crate) fn now(&self) -> S {
@@ -66,7 +66,7 @@ impl<S: Clone + PartialEq + Send + Sync + 'static> StateWatcher<S> {
     }
 }
 
-async fn run_watcher<S: StateSource>(mut source: S, sender: watch::Sender<S::State>) {
+async fn run_watcher<S: ZnodeStateSource>(mut source: S, sender: watch::Sender<S::State>) {
     tokio::select! {
         biased;
         () = sender.closed() => {}
@@ -74,7 +74,7 @@ async fn run_watcher<S: StateSource>(mut source: S, sender: watch::Sender<S::Sta
     }
 }
 
-async fn update_until_error<S: StateSource>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
+async fn update_until_error<S: ZnodeStateSource>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
     loop {
         source.changed().await;
         let now = match source.read().await {

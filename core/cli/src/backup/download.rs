@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
 use super::error::BackupCommandError;
-use super::http::{self, HttpOptions};
+use super::http::{self, AdminHttpClientOptions};
 use super::{describe, read_backup};
 
 /// The arguments of `menagerie backup`.
@@ -29,7 +29,7 @@ pub struct BackupOptions {
     #[arg(long, alias = "connect", value_name = "URL", default_value = "http://127.0.0.1:8080")]
     server: Uri,
     #[command(flatten)]
-    http: HttpOptions,
+    http: AdminHttpClientOptions,
     /// Give up if the server sends nothing for this long
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,

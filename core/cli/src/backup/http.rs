@@ -21,7 +21,7 @@ const MAX_JSON_BYTES: usize = 1 << 20;
 
 /// The arguments that say how to log in to the HTTP port.
 #[derive(Debug, clap::Args)]
-pub(super) struct HttpOptions {
+pub(super) struct AdminHttpClientOptions {
     /// File containing the super user's user:password
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
@@ -33,7 +33,7 @@ pub(super) struct HttpOptions {
 /// A handle that keeps a connection open after its response has been read.
 pub(super) type OpenConnection = SendRequest<Full<Bytes>>;
 
-impl HttpOptions {
+impl AdminHttpClientOptions {
     /// Runs the admin command `command`: with POST if there is a `body`, and otherwise with GET. `url` is the server's
     /// base URL; if it has no path, `/commands` is used.
     pub(super) async fn request(

@@ -8,8 +8,8 @@ use menagerie_core::server::{ServerConfig, version_dir};
 use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 
 use super::error::BackupCommandError;
-use super::upload::UploadOptions;
-use super::{RestoreHistoryOptions, describe};
+use super::upload::OnlineRestoreOptions;
+use super::{RestoredStateOptions, describe};
 use crate::owner::{self, DirectoryOwner};
 
 /// A member that does not accept a connection within this time is considered stopped.
@@ -31,9 +31,9 @@ pub struct RestoreCommandOptions {
     #[arg(value_name = "zoo.cfg", required_unless_present = "server", conflicts_with = "server")]
     pub(super) config: Option<String>,
     #[command(flatten)]
-    pub(super) upload: UploadOptions,
+    pub(super) upload: OnlineRestoreOptions,
     #[command(flatten)]
-    pub(super) history: RestoreHistoryOptions,
+    pub(super) history: RestoredStateOptions,
     /// Proceed although other members are running; use only if they were restored from the same file
     #[arg(long, conflicts_with = "server")]
     ignore_running_members: bool,
@@ -45,7 +45,7 @@ pub(super) fn run(
     jvm_flags: &str,
 ) -> Result<String, BackupCommandError> {
     let config = ServerConfig::from_args_and_flags(&[config.to_owned()], jvm_flags)?;
-    let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
+    let RestoredStateOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
     let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);

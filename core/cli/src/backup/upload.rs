@@ -20,8 +20,8 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
-use super::http::{self, HttpOptions, OpenConnection};
-use super::{RestoreHistoryOptions, describe, read_backup};
+use super::http::{self, AdminHttpClientOptions, OpenConnection};
+use super::{RestoredStateOptions, describe, read_backup};
 use crate::signals::SignalReceiver;
 
 /// Timeout for requests that transfer no data.
@@ -31,12 +31,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `menagerie restore` for running servers.
 #[derive(Debug, clap::Args)]
-pub(super) struct UploadOptions {
+pub(super) struct OnlineRestoreOptions {
     /// URLs of the HTTP ports of all members, separated by commas
     #[arg(long, alias = "connect", value_name = "URL", value_delimiter = ',')]
     server: Vec<Uri>,
     #[command(flatten)]
-    http: HttpOptions,
+    http: AdminHttpClientOptions,
     /// Proceed although some members are not listed; the listed ones must form a quorum
     #[arg(long, requires = "server")]
     allow_missing_members: bool,
@@ -59,8 +59,8 @@ struct RestoreStatusResponse {
 
 pub(super) async fn run(
     file: &Path,
-    history: &RestoreHistoryOptions,
-    options: &UploadOptions,
+    history: &RestoredStateOptions,
+    options: &OnlineRestoreOptions,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
     let mut signals = SignalReceiver::install().unwrap_or_default();
@@ -89,11 +89,11 @@ pub(super) async fn run(
     Ok(summary)
 }
 
-impl UploadOptions {
+impl OnlineRestoreOptions {
     /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
     /// once the restore is complete.
-    async fn stage(&self, file: &Path, history: &RestoreHistoryOptions) -> Result<(Zxid, String), BackupCommandError> {
-        let RestoreHistoryOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+    async fn stage(&self, file: &Path, history: &RestoredStateOptions) -> Result<(Zxid, String), BackupCommandError> {
+        let RestoredStateOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
         for url in &self.server {
             statuses.push(self.status(url).await?);

@@ -13,7 +13,7 @@ use super::interrupt::InterruptCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::{BenchReport, MemoryBaseline, ServerCost};
+use super::report::{BenchReport, MemoryBaseline, ServerResourceUsage};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
 /// Number of znodes created under each parent.
@@ -43,7 +43,7 @@ pub(super) async fn run(
     result?;
     tokio::time::sleep(MEMORY_SETTLE_TIME).await;
     let after = server.and_then(|server| server.usage().ok());
-    let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
+    let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
     let mut report = BenchReport::new(options, "fill", histogram()?, elapsed, cost);
     report.operations = znodes;
     report.memory_baseline = Some(MemoryBaseline::Znodes { rss_before_kib });

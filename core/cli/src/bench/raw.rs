@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use super::BenchError;
 use super::options::SESSION_TIMEOUT;
-use super::requests::{RequestGenerator, RequestSpec};
+use super::requests::{RequestGenerator, UnsentBenchRequest};
 
 /// Buffer space reserved for each read, in bytes.
 const READ_BYTES: usize = 8 << 10;
@@ -121,23 +121,23 @@ async fn handshake(host: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-fn encode(xid: i32, choice: RequestSpec<'_>, open_acl: &[u8], out: &mut BytesMut) {
+fn encode(xid: i32, choice: UnsentBenchRequest<'_>, open_acl: &[u8], out: &mut BytesMut) {
     let (op, path) = match choice {
-        RequestSpec::Get(path) => (OpCode::GetData, path),
-        RequestSpec::Set(path, _) => (OpCode::SetData, path),
-        RequestSpec::Create(path, ..) => (OpCode::Create2, path),
+        UnsentBenchRequest::Get(path) => (OpCode::GetData, path),
+        UnsentBenchRequest::Set(path, _) => (OpCode::SetData, path),
+        UnsentBenchRequest::Create(path, ..) => (OpCode::Create2, path),
     };
     RequestHeader { xid, op: op.code() }.encode(out);
     out.put_str(path);
     match choice {
         // No watch.
-        RequestSpec::Get(_) => out.put_bool(false),
-        RequestSpec::Set(_, data) => {
+        UnsentBenchRequest::Get(_) => out.put_bool(false),
+        UnsentBenchRequest::Set(_, data) => {
             out.put_buffer(Some(data));
             // Any version.
             out.put_int(-1);
         }
-        RequestSpec::Create(_, data, mode) => {
+        UnsentBenchRequest::Create(_, data, mode) => {
             out.put_buffer(Some(data));
             out.extend_from_slice(open_acl);
             out.put_int(mode.flags());

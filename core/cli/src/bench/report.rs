@@ -25,7 +25,7 @@ pub struct BenchReport {
     latencies: Histogram<u64>,
     /// Number of failed requests, by error name.
     pub errors: BTreeMap<String, u64>,
-    server: Option<ServerCost>,
+    server: Option<ServerResourceUsage>,
     /// The target rate and backlog. Set only for an open loop.
     pub(super) open_loop: Option<OpenLoopStats>,
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
@@ -45,7 +45,7 @@ pub(super) struct OpenLoopStats {
 
 /// The server's CPU time during a measurement, and its memory use at the end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ServerCost {
+pub(super) struct ServerResourceUsage {
     cpu: Duration,
     threads: ThreadCpuTimes,
     rss_kib: u64,
@@ -73,7 +73,7 @@ impl MemoryBaseline {
     }
 }
 
-impl ServerCost {
+impl ServerResourceUsage {
     /// Returns the CPU time used between two samples, with the memory use of the later one.
     pub(super) fn between(before: &ResourceUsage, after: ResourceUsage) -> Self {
         let cpu = after.cpu.saturating_sub(before.cpu);
@@ -92,7 +92,7 @@ impl BenchReport {
         workload: &'static str,
         latencies: Histogram<u64>,
         elapsed: Duration,
-        server: Option<ServerCost>,
+        server: Option<ServerResourceUsage>,
     ) -> Self {
         Self {
             workload,

@@ -54,9 +54,9 @@ impl RequestGenerator {
             return PendingBenchRequest::Lock(Box::pin(acquire_and_release(client.clone(), self.directory.clone())));
         }
         match self.choose() {
-            RequestSpec::Get(path) => PendingBenchRequest::Get(client.get_data(path)),
-            RequestSpec::Set(path, data) => PendingBenchRequest::Set(client.set_data(path, data.clone(), -1)),
-            RequestSpec::Create(path, data, mode) => {
+            UnsentBenchRequest::Get(path) => PendingBenchRequest::Get(client.get_data(path)),
+            UnsentBenchRequest::Set(path, data) => PendingBenchRequest::Set(client.set_data(path, data.clone(), -1)),
+            UnsentBenchRequest::Create(path, data, mode) => {
                 let call = client.create(path, data.clone(), mode);
                 if mode.is_ephemeral() {
                     PendingBenchRequest::Ephemeral(call)
@@ -68,7 +68,7 @@ impl RequestGenerator {
     }
 
     /// Chooses the next request without sending it.
-    pub(super) fn choose(&mut self) -> RequestSpec<'_> {
+    pub(super) fn choose(&mut self) -> UnsentBenchRequest<'_> {
         let read = match self.workload {
             BenchWorkload::Get => true,
             BenchWorkload::Mixed => self.rng.u32(0..self.read_fraction.1) < self.read_fraction.0,
@@ -76,16 +76,16 @@ impl RequestGenerator {
                 self.path.clone_from(&self.directory);
                 let _ = write!(self.path, "/n{}", self.created);
                 self.created += 1;
-                return RequestSpec::Create(&self.path, &self.data, CreateMode::Persistent);
+                return UnsentBenchRequest::Create(&self.path, &self.data, CreateMode::Persistent);
             }
             BenchWorkload::Ephemeral | BenchWorkload::Lock => {
                 self.path = format!("{}/e-", self.directory);
-                return RequestSpec::Create(&self.path, &self.data, CreateMode::EphemeralSequential);
+                return UnsentBenchRequest::Create(&self.path, &self.data, CreateMode::EphemeralSequential);
             }
             BenchWorkload::Set | BenchWorkload::Watch => false,
         };
         let key = &self.keys[self.rng.usize(0..self.keys.len())];
-        if read { RequestSpec::Get(key) } else { RequestSpec::Set(key, &self.data) }
+        if read { UnsentBenchRequest::Get(key) } else { UnsentBenchRequest::Set(key, &self.data) }
     }
 }
 
@@ -107,7 +107,7 @@ async fn acquire_and_release(client: Client, directory: String) -> Result<(), Er
 
 /// The operation, path and data of a request that has not been sent yet.
 #[derive(Clone, Copy)]
-pub(super) enum RequestSpec<'a> {
+pub(super) enum UnsentBenchRequest<'a> {
     Get(&'a str),
     Set(&'a str, &'a Bytes),
     Create(&'a str, &'a Bytes, CreateMode),

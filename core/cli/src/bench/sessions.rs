@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::{BenchReport, MemoryBaseline, ServerCost};
+use super::report::{BenchReport, MemoryBaseline, ServerResourceUsage};
 use super::{BenchError, CLEANUP_STALL_TIMEOUT, MEMORY_SETTLE_TIME, connect};
 
 /// Maximum number of sessions being opened or closed concurrently.
@@ -31,7 +31,7 @@ pub(super) async fn run(
     tokio::time::sleep(MEMORY_SETTLE_TIME).await;
     let after = server.and_then(|server| server.usage().ok());
     close(clients).await;
-    let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
+    let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
     let mut report = BenchReport::new(options, "sessions", latencies, elapsed, cost);
     report.operations = sessions.into();
     report.connections = sessions;

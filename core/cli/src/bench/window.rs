@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::interrupt::InterruptCounter;
 use super::options::BenchOptions;
 use super::process::{MonitoredProcesses, ResourceUsage};
-use super::report::ServerCost;
+use super::report::ServerResourceUsage;
 
 /// Interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ pub(super) struct MeasurementStats {
     pub(super) elapsed: Duration,
     /// Longest interval in which no operation succeeded, accurate to a few milliseconds.
     pub(super) longest_pause: Duration,
-    pub(super) cost: Option<ServerCost>,
+    pub(super) cost: Option<ServerResourceUsage>,
 }
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
@@ -92,7 +92,7 @@ impl MeasurementController {
         window.is_open.store(false, Ordering::Relaxed);
         let (elapsed, after) = (began.elapsed(), usage(server));
         self.0.send_replace(true);
-        let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
+        let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
         Some(MeasurementStats { elapsed, longest_pause, cost })
     }
 }

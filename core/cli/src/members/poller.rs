@@ -48,7 +48,7 @@ struct PolledServer {
 }
 
 /// The information that a session gives about its server.
-enum PollResponse {
+enum MemberPollResponse {
     Menagerie(Box<MemberReport>),
     ZooKeeper { id: Option<i64>, members: Vec<MemberAddress> },
 }
@@ -208,7 +208,7 @@ async fn query(
     });
     let (answer, summary) = tokio::select! {
         answer = &mut session => match answer {
-            Ok(PollResponse::Menagerie(report)) => return reported(*report),
+            Ok(MemberPollResponse::Menagerie(report)) => return reported(*report),
             other => (other, srvr.await),
         },
         summary = &mut srvr => match summary.as_ref().ok().cloned().map(SrvrSummary::check_writable) {
@@ -219,14 +219,14 @@ async fn query(
         },
     };
     match (answer, summary) {
-        (Ok(PollResponse::Menagerie(report)), _) => reported(*report),
+        (Ok(MemberPollResponse::Menagerie(report)), _) => reported(*report),
         (_, Err(failure)) => {
             let role = if matches!(failure, SrvrFailure::NoAnswer(_) | SrvrFailure::Invalid) { DOWN } else { LOOKING };
             let problem = Some(failure.to_string());
             let reports_damage = matches!(failure, SrvrFailure::Damaged(_));
             (MemberStatus { role: role.to_owned(), problem, reports_damage, ..MemberStatus::default() }, Vec::new())
         }
-        (Ok(PollResponse::ZooKeeper { id, members }), Ok(summary)) => {
+        (Ok(MemberPollResponse::ZooKeeper { id, members }), Ok(summary)) => {
             (MemberStatus { id, ..summarized(summary) }, members)
         }
         (Err(reason), Ok(summary)) => {
@@ -235,14 +235,14 @@ async fn query(
     }
 }
 
-async fn ask_session(client: &Client, with_history: bool) -> Result<PollResponse, String> {
+async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollResponse, String> {
     // Calls made without a connection would pile up in the client's queue.
     if client.states().wait_for(State::is_connected).await == State::AuthFailed {
         return Err("authentication failed; check --login or --jaas".to_owned());
     }
     match client.member_report(with_history).await {
         Ok(json) => match MemberReport::from_json(&json) {
-            Ok(report) => Ok(PollResponse::Menagerie(Box::new(report))),
+            Ok(report) => Ok(MemberPollResponse::Menagerie(Box::new(report))),
             Err(error) => Err(error.to_string()),
         },
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => {
@@ -250,7 +250,7 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<PollResponse
             // The top byte of a session id is the id of the server that created the session.
             let id = ensemble.members.keys().copied().find(|id| id & 0xff == (client.session_id() >> 56) & 0xff);
             let port = client.status().server.map(|address| address.port());
-            Ok(PollResponse::ZooKeeper { id, members: MemberAddress::list(&ensemble, id, port, port) })
+            Ok(MemberPollResponse::ZooKeeper { id, members: MemberAddress::list(&ensemble, id, port, port) })
         }
         Err(error) => Err(error.to_string()),
     }

@@ -11,9 +11,9 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::Zxid;
 use tokio::task::spawn_blocking;
 
-use super::collect::{SurveyTargets, collect_survey};
+use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::findings::{self, MigrationFinding};
-use super::interrupt::{AbortReason, InterruptListener};
+use super::interrupt::{InterruptListener, InterruptibleStepError};
 use super::options::MigrateOptions;
 use super::outcome::{MigrationError, MigrationStepResult};
 use super::plan::{MigrationPlan, MigrationStep, plan};
@@ -32,17 +32,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Returns the reason why the migration stopped.
 pub(super) async fn apply(
     options: &MigrateOptions,
-    targets: &SurveyTargets,
+    targets: &MigrationSurveyTargets,
     goal: ServerImplementation,
     reporter: &MigrationReporter,
 ) -> Result<(), MigrationError> {
     let mut reported_warnings = Vec::new();
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
-        AbortReason::Signal(signal) => {
+        InterruptibleStepError::Signal(signal) => {
             MigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        AbortReason::Failed(never) => match never {},
+        InterruptibleStepError::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
@@ -110,7 +110,7 @@ struct MigrationStepRunner<'a> {
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,
     options: &'a MigrateOptions,
-    targets: &'a SurveyTargets,
+    targets: &'a MigrationSurveyTargets,
     reporter: &'a MigrationReporter,
 }
 
@@ -136,13 +136,13 @@ impl MigrationStepRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: AbortReason<String>, started: bool) -> MigrationError {
+    fn to_error(&self, ended: InterruptibleStepError<String>, started: bool) -> MigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
         match ended {
-            AbortReason::Failed(description) => {
+            InterruptibleStepError::Failed(description) => {
                 MigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            AbortReason::Signal(signal) => {
+            InterruptibleStepError::Signal(signal) => {
                 let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
                 MigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }
@@ -189,7 +189,7 @@ impl MigrationStepRunner<'_> {
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified.
     async fn wait_until_healthy(&self) -> Result<MigrationStepResult, String> {
         let deadline = Instant::now() + self.timeout();
-        let mut catch_up = CatchUpState::default();
+        let mut catch_up = RestartedMemberProgress::default();
         loop {
             let survey = collect_survey(self.targets).await;
             match self.check_health(&survey, &mut catch_up) {
@@ -206,7 +206,7 @@ impl MigrationStepRunner<'_> {
     fn check_health(
         &self,
         survey: &EnsembleSurvey,
-        catch_up: &mut CatchUpState,
+        catch_up: &mut RestartedMemberProgress,
     ) -> Result<MigrationStepResult, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
@@ -246,7 +246,7 @@ impl MigrationStepRunner<'_> {
 
 /// State carried between successive health checks of a restarted member.
 #[derive(Default)]
-struct CatchUpState {
+struct RestartedMemberProgress {
     /// The zxid that the member must reach: the highest one on any member when a leader was first seen after the
     /// restart.
     target: Option<Zxid>,

@@ -14,11 +14,11 @@ use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 
 use super::server_info::{ServerQueryResult, query_server};
-use super::survey::{DiskUsage, EnsembleSurvey, LocalMemberInfo, MemberStatus};
+use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 
 /// The configuration files and addresses to survey, from the command line.
 #[derive(Clone, Debug)]
-pub(super) struct SurveyTargets {
+pub(super) struct MigrationSurveyTargets {
     pub(super) client: FourLetterClient,
     /// Configuration files of the members on this host.
     pub(super) files: Vec<PathBuf>,
@@ -27,7 +27,7 @@ pub(super) struct SurveyTargets {
 }
 
 /// Reads the configuration files and queries each member once.
-pub(super) async fn collect_survey(targets: &SurveyTargets) -> EnsembleSurvey {
+pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> EnsembleSurvey {
     let (local, invalid_files) = read_files(&targets.files);
     let tls = targets.client.uses_tls();
     let mut responses = Vec::new();
@@ -153,8 +153,8 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     Ok((id, LocalMemberInfo { file, config, keys, disk }))
 }
 
-fn disk_usage(config: &ServerConfig) -> DiskUsage {
-    let mut found = DiskUsage::default();
+fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
+    let mut found = DataDirCheckResult::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
     for directory in if data == logs { vec![&data] } else { vec![&data, &logs] } {
         if let Err(error) = scan_directory(directory, &mut found) {
@@ -166,7 +166,7 @@ fn disk_usage(config: &ServerConfig) -> DiskUsage {
     found
 }
 
-fn scan_directory(directory: &Path, found: &mut DiskUsage) -> io::Result<()> {
+fn scan_directory(directory: &Path, found: &mut DataDirCheckResult) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         match fs::File::open(&path).and_then(|file| file.metadata()) {
@@ -199,7 +199,7 @@ mod tests {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk: DiskUsage::default() })])
+        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk: DataDirCheckResult::default() })])
     }
 
     /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.

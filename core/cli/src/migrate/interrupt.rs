@@ -31,7 +31,7 @@ impl StopSignal {
 }
 
 /// The reason why an interruptible operation did not succeed.
-pub(super) enum AbortReason<E> {
+pub(super) enum InterruptibleStepError<E> {
     Signal(StopSignal),
     Failed(E),
 }
@@ -50,17 +50,17 @@ impl InterruptListener {
     pub(super) async fn run_until_interrupted<T, E>(
         &mut self,
         work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, AbortReason<E>> {
+    ) -> Result<T, InterruptibleStepError<E>> {
         let failed = tokio::select! {
             biased;
-            signal = self.next() => return Err(AbortReason::Signal(signal)),
+            signal = self.next() => return Err(InterruptibleStepError::Signal(signal)),
             done = work => match done {
                 Ok(done) => return Ok(done),
                 Err(failed) => failed,
             },
         };
         let late = tokio::time::timeout(SIGNAL_GRACE_PERIOD, self.next()).await;
-        Err(late.map_or(AbortReason::Failed(failed), AbortReason::Signal))
+        Err(late.map_or(InterruptibleStepError::Failed(failed), InterruptibleStepError::Signal))
     }
 
     async fn next(&mut self) -> StopSignal {

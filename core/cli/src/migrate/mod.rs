@@ -34,7 +34,7 @@ mod text;
 
 use std::io::{self, Write};
 
-use collect::SurveyTargets;
+use collect::MigrationSurveyTargets;
 use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
 use server_info::ServerImplementation;
@@ -73,7 +73,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
             return exit_code::USAGE;
         }
     };
-    let targets = SurveyTargets { client, files: options.files.clone(), addresses: options.connect.clone() };
+    let targets = MigrationSurveyTargets { client, files: options.files.clone(), addresses: options.connect.clone() };
     if options.apply {
         return run_apply(&options, &targets, goal).await;
     }
@@ -99,7 +99,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
     }
 }
 
-async fn run_apply(options: &MigrateOptions, targets: &SurveyTargets, goal: ServerImplementation) -> u8 {
+async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, goal: ServerImplementation) -> u8 {
     let reporter = if options.json { MigrationReporter::Json } else { MigrationReporter::Text };
     match apply::apply(options, targets, goal, &reporter).await {
         Ok(()) => exit_code::OK,

@@ -46,12 +46,12 @@ pub(super) struct LocalMemberInfo {
     /// All raw key-value pairs in the file.
     pub(super) keys: Vec<(String, String)>,
     /// The state of the member's data directories.
-    pub(super) disk: DiskUsage,
+    pub(super) disk: DataDirCheckResult,
 }
 
 /// The unreadable files, the free space and the largest snapshot in a member's data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DiskUsage {
+pub(super) struct DataDirCheckResult {
     /// Files and directories that this process cannot read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
     /// Size of the largest snapshot, in bytes.

@@ -13,7 +13,7 @@ use super::commands::ServiceCommands;
 use super::findings::{self, MigrationFinding};
 use super::server_info::{ConfResponse, MntrResponse, ServerImplementation, ServerInfo, ServerQueryResult, digests};
 use super::severity::FindingSeverity;
-use super::survey::{DiskUsage, EnsembleSurvey, LocalMemberInfo, MemberStatus};
+use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{json, plan, text};
 
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
@@ -59,7 +59,7 @@ fn healthy() -> EnsembleSurvey {
         ensemble: Some(ensemble.clone()),
         ..ServerConfig::default()
     };
-    let disk = DiskUsage { free_bytes: Some(1 << 40), ..DiskUsage::default() };
+    let disk = DataDirCheckResult { free_bytes: Some(1 << 40), ..DataDirCheckResult::default() };
     let local = LocalMemberInfo { file: PathBuf::from("/etc/zookeeper/zoo.cfg"), config, keys: Vec::new(), disk };
     let local = BTreeMap::from([(1, local)]);
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }

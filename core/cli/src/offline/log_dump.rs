@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use menagerie_core::storage::{Error, LogEnd, LogFileEntry, LogReader};
+use menagerie_core::storage::{Error, LogEnd, LogFileTxn, LogReader};
 use menagerie_core::wire::txn::TxnRecord;
 
 use super::options::LogDumpOptions;
@@ -93,7 +93,7 @@ fn matches_filters(options: &LogDumpOptions, record: &TxnRecord) -> bool {
 fn print(
     tool: &mut OfflineToolContext<'_>,
     options: &LogDumpOptions,
-    entry: &LogFileEntry,
+    entry: &LogFileTxn,
     record: &TxnRecord,
 ) -> std::io::Result<()> {
     if options.json {

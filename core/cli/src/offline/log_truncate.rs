@@ -271,7 +271,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use super::super::options::SizeLimits;
+    use super::super::options::RecordSizeLimitOptions;
     use super::*;
     use crate::offline::fuzzy_fixture;
     use menagerie_core::state::tree::{DataTree, SnapshotCursor};
@@ -310,7 +310,7 @@ mod tests {
         let mut out = Vec::new();
         let tool = OfflineToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };
         let plan_of = |to| {
-            let (dir, limits) = (dir.to_owned(), SizeLimits { max_buffer: 1 << 20 });
+            let (dir, limits) = (dir.to_owned(), RecordSizeLimitOptions { max_buffer: 1 << 20 });
             let options = LogTruncateOptions {
                 dir,
                 to: Zxid(to),

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::snapshot::{self, SnapshotReader};
-use menagerie_core::storage::{self, Disk, Error, LogEnd, LogFileEntry, LogReader, SnapshotFile};
+use menagerie_core::storage::{self, Disk, Error, LogEnd, LogFileTxn, LogReader, SnapshotFile};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
@@ -207,7 +207,7 @@ impl LogFileReport {
         self.problems.push(LogProblem { offset, description: description.into(), after });
     }
 
-    fn check_entry(&mut self, entry: &LogFileEntry, history: &mut LogScanState) {
+    fn check_entry(&mut self, entry: &LogFileTxn, history: &mut LogScanState) {
         let last = history.last.replace(entry.zxid);
         if let Err(Error::Corrupt { reason: description, .. }) = entry.decode() {
             self.add_problem(entry.offset, description, last);
@@ -285,7 +285,7 @@ mod tests {
     use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
 
     use super::*;
-    use crate::offline::options::SizeLimits;
+    use crate::offline::options::RecordSizeLimitOptions;
 
     const DIR: &str = "/data";
     /// The epoch and the first counter of each log file. A file holds two transactions.
@@ -318,7 +318,7 @@ mod tests {
     }
 
     fn verify(disk: MemDisk, argument: impl Into<PathBuf>) -> (bool, String) {
-        let (mut out, limits) = (Vec::new(), SizeLimits { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
+        let (mut out, limits) = (Vec::new(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
         let options = LogVerifyOptions { files: vec![argument.into()], snapshots: None, json: false, limits };
         let progress = indicatif::ProgressBar::hidden();
         let is_intact = run(&mut OfflineToolContext { disk: Arc::new(disk), progress, out: &mut out }, &options);
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn file_created_after_the_first_listing_is_not_reported_as_missing() {
-        let (mut out, limits) = (Vec::new(), SizeLimits { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
+        let (mut out, limits) = (Vec::new(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
         let options = LogVerifyOptions { files: vec![DIR.into()], snapshots: None, json: false, limits };
         let progress = indicatif::ProgressBar::hidden();
         let mut tool = OfflineToolContext { disk: Arc::new(data_directory()), progress, out: &mut out };

@@ -70,7 +70,7 @@ pub struct LogDumpOptions {
     pub skip_damage: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie log verify`.
@@ -87,7 +87,7 @@ pub struct LogVerifyOptions {
     pub json: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie log truncate`.
@@ -113,7 +113,7 @@ pub struct LogTruncateOptions {
     pub dry_run: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie log fix-checksums`.
@@ -127,7 +127,7 @@ pub struct FixChecksumsOptions {
     pub output: PathBuf,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie snapshot dump`.
@@ -147,7 +147,7 @@ pub struct SnapshotDumpOptions {
     pub partial: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie snapshot verify`.
@@ -167,7 +167,7 @@ pub struct SnapshotVerifyOptions {
     pub json: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie snapshot compare`.
@@ -190,7 +190,7 @@ pub struct SnapshotCompareOptions {
     pub json: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie snapshot to-json`.
@@ -201,7 +201,7 @@ pub struct SnapshotToJsonOptions {
     pub file: PathBuf,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// The arguments of `menagerie snapshot summary`.
@@ -221,12 +221,12 @@ pub struct SnapshotSummaryOptions {
     pub json: bool,
     /// Size limits shared by all offline tools
     #[command(flatten)]
-    pub limits: SizeLimits,
+    pub limits: RecordSizeLimitOptions,
 }
 
 /// Size limits for reading logs and snapshots.
 #[derive(Debug, Clone, clap::Args)]
-pub struct SizeLimits {
+pub struct RecordSizeLimitOptions {
     /// Maximum size of a record or value; use at least twice the servers' jute.maxbuffer
     #[arg(long, value_name = "BYTES", default_value_t = DEFAULT_MAX_ENTRY_BYTES)]
     pub max_buffer: usize,

@@ -141,7 +141,7 @@ fn print_data(out: &mut dyn Write, data: Option<&[u8]>, is_wanted: bool) -> io::
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::super::options::SizeLimits;
+    use super::super::options::RecordSizeLimitOptions;
     use super::*;
     use crate::offline::fuzzy_fixture;
 
@@ -149,7 +149,7 @@ mod tests {
     /// ZooKeeper prints the higher of the two zxids.
     #[test]
     fn last_zxid_is_the_highest_in_a_fuzzy_snapshot() {
-        let limits = SizeLimits { max_buffer: 1 << 20 };
+        let limits = RecordSizeLimitOptions { max_buffer: 1 << 20 };
         let options =
             SnapshotDumpOptions { file: fuzzy_fixture::DIR.into(), data: false, acl: false, partial: false, limits };
         let mut out = Vec::new();

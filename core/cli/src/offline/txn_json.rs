@@ -1,7 +1,7 @@
 //! Formats a transaction as a JSON object. Ids are hexadecimal strings, because many JSON parsers lose the low bits of
 //! 64-bit numbers.
 
-use menagerie_core::storage::LogFileEntry;
+use menagerie_core::storage::LogFileTxn;
 use menagerie_core::wire::Acl;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnRecord};
 use serde_json::{Map, Value, json};
@@ -10,7 +10,7 @@ use super::{render, source, txn_text};
 use crate::text::hex;
 
 /// Converts a log record to a JSON object.
-pub(super) fn object(entry: &LogFileEntry, record: &TxnRecord) -> Value {
+pub(super) fn object(entry: &LogFileTxn, record: &TxnRecord) -> Value {
     let header = &record.header;
     let mut fields = map([
         ("file", json!(source::name(&entry.path))),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ConnectFailure, State, UnavailableReason};
+use menagerie_core::client::{Client, ClientUnavailableReason, ConnectFailure, State};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::error::ShellError;
@@ -55,7 +55,7 @@ pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions) -> 
     let mut reminders = 0;
     loop {
         states.wait_for(|state| !state.is_connected()).await;
-        let Some(UnavailableReason::NoServer { since: Some(since), .. }) = client.unavailable_reason() else {
+        let Some(ClientUnavailableReason::NoServer { since: Some(since), .. }) = client.unavailable_reason() else {
             // The session is closed or expired. Commands report that themselves, and `connect` may open a new session.
             if states.next().await.is_none_or(State::is_session_over) {
                 return std::future::pending().await;
@@ -84,7 +84,7 @@ pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> Sh
         states.wait_for(|state| !state.is_connected()).await;
         sleep(wait).await;
         match client.unavailable_reason() {
-            Some(UnavailableReason::NoServer { .. }) => wait *= 2,
+            Some(ClientUnavailableReason::NoServer { .. }) => wait *= 2,
             // The session has ended, so the running command is about to fail on its own.
             _ if client.has_ended() => return std::future::pending().await,
             _ => {

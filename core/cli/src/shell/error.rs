@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use menagerie_core::client::{Error, UnavailableReason};
+use menagerie_core::client::{ClientUnavailableReason, Error};
 use menagerie_core::wire::{ErrorCode, path};
 
 use super::command::ShellCommand;
@@ -82,9 +82,9 @@ impl ShellError {
     }
 
     /// Creates an error for a missing znode. Adds a hint if `reason` shows that the chroot itself is missing.
-    pub(super) fn missing(command: &ShellCommand, reason: Option<&UnavailableReason>) -> Self {
+    pub(super) fn missing(command: &ShellCommand, reason: Option<&ClientUnavailableReason>) -> Self {
         let hint = match reason {
-            Some(reason @ UnavailableReason::NoChroot { path, .. }) => Some(missing_chroot_hint(reason, path)),
+            Some(reason @ ClientUnavailableReason::NoChroot { path, .. }) => Some(missing_chroot_hint(reason, path)),
             _ => None,
         };
         ShellErrorKind::Missing(command.path().unwrap_or_default().to_owned() + &hint_line(hint)).into()
@@ -135,7 +135,7 @@ fn is_session_gone(error: &Error) -> bool {
         || error.is_timeout()
 }
 
-fn missing_chroot_hint(reason: &UnavailableReason, path: &str) -> String {
+fn missing_chroot_hint(reason: &ClientUnavailableReason, path: &str) -> String {
     format!("{reason}: correct the chroot in the connect string, or connect without it and run `create {path}`")
 }
 
@@ -210,7 +210,7 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         }
         _ => {}
     }
-    if let Some(reason @ UnavailableReason::NoChroot { path, .. }) = error.unavailable_reason() {
+    if let Some(reason @ ClientUnavailableReason::NoChroot { path, .. }) = error.unavailable_reason() {
         return Some(missing_chroot_hint(reason, path));
     }
     command.path()?;

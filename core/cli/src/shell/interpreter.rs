@@ -23,7 +23,7 @@ pub enum ShellFlow {
 
 /// The destination of the shell's output, which determines how it is formatted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OutputMode {
+pub enum ShellOutputDestination {
     /// An interactive prompt. Output is formatted for a terminal, and connection state changes are printed too.
     Interactive,
     /// A terminal without a prompt, as for a one-shot command. Output is formatted for a terminal.
@@ -41,7 +41,7 @@ pub struct Shell {
     history: Vec<String>,
     /// The current znode, at which relative paths start. Empty after a `cd` has failed in a script.
     directory: String,
-    mode: OutputMode,
+    mode: ShellOutputDestination,
 }
 
 impl Shell {
@@ -50,7 +50,11 @@ impl Shell {
     ///
     /// # Errors
     /// Fails if the connect string is invalid, or if a JAAS or properties file is unreadable or invalid.
-    pub fn open(options: ShellOptions, print_event: EventPrinter, mode: OutputMode) -> Result<Self, ShellError> {
+    pub fn open(
+        options: ShellOptions,
+        print_event: EventPrinter,
+        mode: ShellOutputDestination,
+    ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json);
         Ok(Self { options, client, watches, print_event, history: Vec::new(), directory: "/".to_owned(), mode })
@@ -94,7 +98,10 @@ impl Shell {
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
         // A script continues after an error, and its `deleteall .` must not apply to the previous znode.
-        if result.is_err() && self.mode != OutputMode::Interactive && words.first().is_some_and(|name| name == "cd") {
+        if result.is_err()
+            && self.mode != ShellOutputDestination::Interactive
+            && words.first().is_some_and(|name| name == "cd")
+        {
             self.directory.clear();
         }
         result
@@ -124,7 +131,7 @@ impl Shell {
     }
 
     fn output_format(&self, json: bool) -> OutputFormat {
-        let for_terminal = self.mode != OutputMode::Raw;
+        let for_terminal = self.mode != ShellOutputDestination::Raw;
         let style = if for_terminal { TerminalStyle::for_stdout() } else { TerminalStyle::plain() };
         OutputFormat { json: json || self.options.json, for_terminal, style }
     }
@@ -132,7 +139,7 @@ impl Shell {
     fn redo(&self, number: usize, out: OutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history.get(number).ok_or_else(missing)?;
-        if self.mode == OutputMode::Interactive {
+        if self.mode == ShellOutputDestination::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
         match parse_command(&words::split(line).map_err(ShellError::usage)?, &self.directory)? {
@@ -238,9 +245,9 @@ fn redact(line: &str) -> &str {
     if has_credentials(line) { "addauth ***" } else { line }
 }
 
-fn new_watches(client: &Client, print_event: &EventPrinter, mode: OutputMode, json: bool) -> ShellWatches {
+fn new_watches(client: &Client, print_event: &EventPrinter, mode: ShellOutputDestination, json: bool) -> ShellWatches {
     let mut watches = ShellWatches::new(print_event.clone(), json);
-    if mode == OutputMode::Interactive {
+    if mode == ShellOutputDestination::Interactive {
         watches.add_states(client.states());
     }
     watches

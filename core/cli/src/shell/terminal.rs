@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::complete::ShellCompleter;
 use super::connect::report_outages;
 use super::error::ShellError;
-use super::interpreter::{OutputMode, Shell, ShellFlow, has_credentials};
+use super::interpreter::{Shell, ShellFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
 use super::style::TerminalStyle;
@@ -36,7 +36,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     let mut editor: Editor<ShellCompleter, FileHistory> = Editor::with_config(config).map_err(terminal)?;
     let print_event = printer(editor.create_external_printer().map_err(terminal)?, style);
     let _entered = runtime.enter();
-    let mut shell = Shell::open(options, print_event, OutputMode::Interactive)?;
+    let mut shell = Shell::open(options, print_event, ShellOutputDestination::Interactive)?;
     let history = history_file();
     if let Some(file) = &history {
         // The history file does not exist on the first run.

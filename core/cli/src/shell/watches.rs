@@ -19,7 +19,7 @@ pub type EventPrinter = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WatchTarget {
+pub(super) enum WatchedChangeKind {
     /// Changes to the list of children.
     Children,
     /// Changes to the data, and creation or deletion of the znode.
@@ -47,7 +47,7 @@ pub(super) struct ShellWatches {
 
 struct ActiveWatch {
     path: String,
-    target: WatchTarget,
+    target: WatchedChangeKind,
     /// The watch's events. Weak, because the printing task owns the watch.
     events: Weak<Mutex<dyn WatchPollFn>>,
     task: AbortHandle,
@@ -85,14 +85,14 @@ impl ShellWatches {
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&mut self, path: &str, target: WatchTarget, mut watch: OneshotWatch) {
+    pub(super) fn add(&mut self, path: &str, target: WatchedChangeKind, mut watch: OneshotWatch) {
         // After its event, a one-shot watch yields a final `Closed` event, which ends the task.
         self.spawn_watch(path, target, move |context: &mut Context<'_>| watch.poll_changed(context).map(Some));
     }
 
     /// Registers a persistent watch and prints each of its events.
     pub(super) fn add_persistent(&mut self, path: &str, mut watch: PersistentWatch) {
-        self.spawn_watch(path, WatchTarget::Both, move |context: &mut Context<'_>| {
+        self.spawn_watch(path, WatchedChangeKind::Both, move |context: &mut Context<'_>| {
             Pin::new(&mut watch).poll_next(context)
         });
     }
@@ -104,8 +104,8 @@ impl ShellWatches {
             active_watch.path == path
                 && match kinds {
                     WatchKindFilter::All => true,
-                    WatchKindFilter::Children => active_watch.target != WatchTarget::Data,
-                    WatchKindFilter::Data => active_watch.target != WatchTarget::Children,
+                    WatchKindFilter::Children => active_watch.target != WatchedChangeKind::Data,
+                    WatchKindFilter::Data => active_watch.target != WatchedChangeKind::Children,
                 }
         };
         let (removed, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut self.active).into_iter().partition(matches);
@@ -119,9 +119,9 @@ impl ShellWatches {
             }
             active_watch.task.abort();
             let kind = match active_watch.target {
-                WatchTarget::Children => "ChildWatchRemoved",
-                WatchTarget::Data => "DataWatchRemoved",
-                WatchTarget::Both => "PersistentWatchRemoved",
+                WatchedChangeKind::Children => "ChildWatchRemoved",
+                WatchedChangeKind::Data => "DataWatchRemoved",
+                WatchedChangeKind::Both => "PersistentWatchRemoved",
             };
             print(PrintedEvent { state, kind, path: active_watch.path.clone() });
         }
@@ -134,7 +134,7 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn spawn_watch(&mut self, path: &str, target: WatchTarget, events: impl WatchPollFn + 'static) {
+    fn spawn_watch(&mut self, path: &str, target: WatchedChangeKind, events: impl WatchPollFn + 'static) {
         self.remove_finished();
         let events: Arc<Mutex<dyn WatchPollFn>> = Arc::new(Mutex::new(events));
         let (own, print) = (Arc::clone(&events), self.printer());
@@ -188,7 +188,7 @@ mod tests {
         let mut watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let state = State::Connected;
         let mut waiting = Some(WatchedEvent { kind: EventKind::NodeDataChanged, path: "/w".to_owned(), state });
-        watches.spawn_watch("/w", WatchTarget::Both, move |_: &mut Context<'_>| {
+        watches.spawn_watch("/w", WatchedChangeKind::Both, move |_: &mut Context<'_>| {
             waiting.take().map_or(Poll::Pending, |event| Poll::Ready(Some(event)))
         });
         assert_eq!(watches.remove("/w", WatchKindFilter::All, state), 1);

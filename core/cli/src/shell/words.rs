@@ -52,7 +52,7 @@ pub(super) struct ShellWord {
     pub(super) text: String,
 }
 
-struct ScannedLine {
+struct TokenizedShellLine {
     words: Vec<ShellWord>,
     /// The quote that is still open at the end of the line, and its column.
     open: Option<(char, usize)>,
@@ -60,7 +60,7 @@ struct ScannedLine {
     inside: bool,
 }
 
-fn scan(line: &str) -> ScannedLine {
+fn scan(line: &str) -> TokenizedShellLine {
     let mut words: Vec<ShellWord> = Vec::new();
     let (mut open, mut inside, mut escaped) = (None, false, false);
     for (column, (at, c)) in line.char_indices().enumerate() {
@@ -90,7 +90,7 @@ fn scan(line: &str) -> ScannedLine {
     if let Some(word) = words.last_mut().filter(|_| escaped) {
         word.text.push('\\');
     }
-    ScannedLine { words, open, inside }
+    TokenizedShellLine { words, open, inside }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use crate::members::{DOWN, EnsembleOptions, EnsemblePoller, MemberStatus};
 use crate::signals::SignalReceiver;
 use screen::TopViewState;
-use snapshot::{EnsembleOverview, RankingWindow};
+use snapshot::{EnsembleOverview, HeavyHittersWindow};
 
 /// The exit codes. `menagerie cli` uses the same ones.
 const EXIT_FAILURE: u8 = 1;
@@ -43,8 +43,8 @@ pub(crate) struct TopOptions {
     timeout: u64,
 
     /// Rank clients, identities and paths over this period
-    #[arg(long, value_enum, default_value_t = RankingWindow::Short)]
-    window: RankingWindow,
+    #[arg(long, value_enum, default_value_t = HeavyHittersWindow::Short)]
+    window: HeavyHittersWindow,
 
     /// Print one JSON document on one line, and exit
     #[arg(long)]

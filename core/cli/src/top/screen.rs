@@ -10,8 +10,8 @@ use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
 
-use super::snapshot::{EnsembleOverview, RankingWindow};
-use super::tables::{NO_FINDINGS, RATE_COLUMNS, Tab};
+use super::snapshot::{EnsembleOverview, HeavyHittersWindow};
+use super::tables::{NO_FINDINGS, RATE_COLUMNS, TopViewTab};
 use crate::members::{self, MemberStatus, number};
 use crate::text::escape;
 
@@ -34,11 +34,11 @@ const GRAPHS: [Graph; 4] = [
 
 /// The user's choices in the live view.
 pub(super) struct TopViewState {
-    /// An index into [`Tab::ALL`].
+    /// An index into [`TopViewTab::ALL`].
     tab: usize,
     /// An index into [`RATE_COLUMNS`].
     sort: Option<usize>,
-    window: RankingWindow,
+    window: HeavyHittersWindow,
     /// The number of rows that are scrolled out at the top.
     scroll: usize,
     shows_only_findings: bool,
@@ -46,13 +46,13 @@ pub(super) struct TopViewState {
 }
 
 impl TopViewState {
-    pub(super) fn new(window: RankingWindow) -> Self {
+    pub(super) fn new(window: HeavyHittersWindow) -> Self {
         TopViewState { tab: 0, sort: None, window, scroll: 0, shows_only_findings: false, is_paused: false }
     }
 
     /// Applies a key. Returns `Break` if the user quits.
     pub(super) fn handle_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
-        let (tabs, scroll) = (Tab::ALL.len(), std::mem::take(&mut self.scroll));
+        let (tabs, scroll) = (TopViewTab::ALL.len(), std::mem::take(&mut self.scroll));
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return ControlFlow::Break(()),
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return ControlFlow::Break(()),
@@ -63,8 +63,11 @@ impl TopViewState {
                 self.sort = Some(self.sort.map_or(0, |sort| sort + 1)).filter(|sort| *sort < RATE_COLUMNS.len());
             }
             KeyCode::Char('w') => {
-                self.window =
-                    if self.window == RankingWindow::Short { RankingWindow::Long } else { RankingWindow::Short }
+                self.window = if self.window == HeavyHittersWindow::Short {
+                    HeavyHittersWindow::Long
+                } else {
+                    HeavyHittersWindow::Short
+                }
             }
             KeyCode::Char('f') => self.shows_only_findings ^= true,
             KeyCode::Down | KeyCode::Char('j') => self.scroll = scroll + 1,
@@ -117,20 +120,20 @@ impl TopViewState {
             0 => "connecting…".to_owned(),
             all => format!("{serving} of {all} members serving"),
         };
-        let window = if self.window == RankingWindow::Short { "5 s" } else { "5 min" };
+        let window = if self.window == HeavyHittersWindow::Short { "5 s" } else { "5 min" };
         let paused = if self.is_paused { " PAUSED " } else { "" };
         Line::from(vec!["menagerie top".bold(), format!("  {state}, ranked over {window}  ").into(), paused.reversed()])
     }
 
     /// Returns the tabs, and as much of the selected table as fits into `area`.
     fn table_lines(&mut self, snapshot: &EnsembleOverview<'_>, area: Rect) -> Vec<Line<'static>> {
-        let tabs = Tab::ALL.iter().enumerate().map(|(index, tab)| {
+        let tabs = TopViewTab::ALL.iter().enumerate().map(|(index, tab)| {
             let label = Span::raw(format!(" {} {} ", index + 1, tab.title()));
             if index == self.tab { label.reversed() } else { label }
         });
         let mut lines = vec![Line::default(), tabs.collect()];
         let mut rows =
-            Tab::ALL[self.tab].table(snapshot, self.sort).lines(area.width.into()).into_iter().map(Line::raw);
+            TopViewTab::ALL[self.tab].table(snapshot, self.sort).lines(area.width.into()).into_iter().map(Line::raw);
         lines.extend(rows.next().map(Stylize::bold));
         let height = usize::from(area.height).saturating_sub(lines.len());
         lines.extend(self.scrolled(rows.collect(), height));
@@ -258,7 +261,7 @@ mod tests {
 
     /// Returns the lines on the screen after `keys`, with runs of spaces collapsed.
     fn render(members: &[MemberStatus], keys: &str, width: u16, height: u16) -> Vec<String> {
-        let mut screen = TopViewState::new(RankingWindow::Short);
+        let mut screen = TopViewState::new(HeavyHittersWindow::Short);
         assert!(keys.chars().all(|key| screen.handle_key(KeyCode::Char(key).into()).is_continue()));
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame, members)).unwrap();
@@ -303,7 +306,7 @@ mod tests {
         let members = ensemble("/a\u{1b}[2J\u{202e}");
         for text in [
             render(&members, "", 120, 40).join("\n"),
-            plain_text(&EnsembleOverview::new(&members, RankingWindow::Short)),
+            plain_text(&EnsembleOverview::new(&members, HeavyHittersWindow::Short)),
         ] {
             assert!(text.contains(r"/a\u{1b}[2J\u{202e}") && !text.contains(['\u{1b}', '\u{202e}']), "{text}");
         }

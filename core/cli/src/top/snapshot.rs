@@ -5,14 +5,14 @@ use std::cmp::Reverse;
 use menagerie_core::inspect::activity::{
     ClientActivity, ContendedLock, HeavyHitters, IdentityActivity, MemberReport, PathActivity, SlowRequest,
 };
-use menagerie_core::inspect::diagnosis::{self, Finding, MemberObservation, MemberState};
+use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberObservation, MemberQueryOutcome};
 use serde::Serialize;
 
 use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN};
 
 /// The period over which clients, identities and paths are ranked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
-pub(super) enum RankingWindow {
+pub(super) enum HeavyHittersWindow {
     #[value(name = "5s")]
     #[serde(rename = "5s")]
     Short,
@@ -26,11 +26,11 @@ pub(super) enum RankingWindow {
 pub(super) struct EnsembleOverview<'a> {
     /// In milliseconds since the Unix epoch.
     time_ms: i64,
-    pub(super) findings: Vec<Finding>,
+    pub(super) findings: Vec<DiagnosticFinding>,
     /// The reasons why the view is incomplete.
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [MemberStatus],
-    window: RankingWindow,
+    window: HeavyHittersWindow,
     pub(super) clients: Vec<MemberReportEntry<&'a ClientActivity>>,
     pub(super) identities: Vec<IdentityActivity>,
     pub(super) paths: Vec<PathActivity>,
@@ -48,12 +48,12 @@ pub(super) struct MemberReportEntry<T> {
 }
 
 impl<'a> EnsembleOverview<'a> {
-    pub(super) fn new(members: &'a [MemberStatus], window: RankingWindow) -> Self {
+    pub(super) fn new(members: &'a [MemberStatus], window: HeavyHittersWindow) -> Self {
         let reports: Vec<&MemberReport> = members.iter().filter_map(|member| member.report.as_ref()).collect();
         let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&HeavyHitters>::new());
         for &report in &reports {
             let (member, ranking) =
-                (report.id, if window == RankingWindow::Short { &report.short } else { &report.long });
+                (report.id, if window == HeavyHittersWindow::Short { &report.short } else { &report.long });
             clients.extend(ranking.clients.iter().map(|entry| MemberReportEntry { member, entry }));
             slow_requests.extend(report.slow_requests.iter().map(|entry| MemberReportEntry { member, entry }));
             rankings.push(ranking);
@@ -94,7 +94,7 @@ fn merge_paths(mut entries: Vec<PathActivity>) -> Vec<PathActivity> {
     merged
 }
 
-fn diagnose(members: &[MemberStatus]) -> Vec<Finding> {
+fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
     // A member whose disk is full cannot open a session, so its report is reconstructed from `srvr`.
     let details = members.iter().filter(|member| member.role != UNKNOWN).map(|member| {
         let mut report = MemberReport { id: member.id, role: member.role.clone(), ..MemberReport::default() };
@@ -106,9 +106,9 @@ fn diagnose(members: &[MemberStatus]) -> Vec<Finding> {
     let details: Vec<_> = details.collect();
     let observations = details.iter().map(|(member, from_srvr, reason)| {
         let state = match member.role.as_str() {
-            DOWN => MemberState::Unreachable(reason),
-            LOOKING => MemberState::NotServing,
-            _ => MemberState::Reported(member.report.as_ref().unwrap_or(from_srvr)),
+            DOWN => MemberQueryOutcome::Unreachable(reason),
+            LOOKING => MemberQueryOutcome::NotServing,
+            _ => MemberQueryOutcome::Reported(member.report.as_ref().unwrap_or(from_srvr)),
         };
         MemberObservation { id: member.id, state, reports_damage: member.reports_damage }
     });

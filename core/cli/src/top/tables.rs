@@ -27,7 +27,7 @@ pub(super) const RATE_COLUMNS: [Column; 4] = [
 
 /// One of the tables below the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tab {
+pub(super) enum TopViewTab {
     Clients,
     Identities,
     Paths,
@@ -35,23 +35,24 @@ pub(super) enum Tab {
     Locks,
 }
 
-impl Tab {
-    pub(super) const ALL: [Tab; 5] = [Tab::Clients, Tab::Identities, Tab::Paths, Tab::SlowRequests, Tab::Locks];
+impl TopViewTab {
+    pub(super) const ALL: [TopViewTab; 5] =
+        [TopViewTab::Clients, TopViewTab::Identities, TopViewTab::Paths, TopViewTab::SlowRequests, TopViewTab::Locks];
 
     pub(super) fn title(self) -> &'static str {
         match self {
-            Tab::Clients => "Clients",
-            Tab::Identities => "Identities",
-            Tab::Paths => "Paths",
-            Tab::SlowRequests => "Slow requests",
-            Tab::Locks => "Locks",
+            TopViewTab::Clients => "Clients",
+            TopViewTab::Identities => "Identities",
+            TopViewTab::Paths => "Paths",
+            TopViewTab::SlowRequests => "Slow requests",
+            TopViewTab::Locks => "Locks",
         }
     }
 
     /// Returns the table. Rankings are sorted by the column `sort` of [`RATE_COLUMNS`], or else by all messages.
     pub(super) fn table(self, snapshot: &EnsembleOverview<'_>, sort: Option<usize>) -> TextTable {
         match self {
-            Tab::Clients => {
+            TopViewTab::Clients => {
                 let columns = [
                     Column::text("SESSION", 0),
                     Column::text("ADDRESS", 1),
@@ -65,7 +66,7 @@ impl Tab {
                 });
                 ranking(&columns, "PATH", rows.collect(), sort)
             }
-            Tab::Identities => {
+            TopViewTab::Identities => {
                 let rows = snapshot.identities.iter();
                 let rows = rows.map(|it| {
                     (
@@ -77,7 +78,7 @@ impl Tab {
                 });
                 ranking(&[Column::text("IDENTITY", 0)], "PATH", rows.collect(), sort)
             }
-            Tab::Paths => {
+            TopViewTab::Paths => {
                 let rows = snapshot.paths.iter().map(|it| {
                     let path =
                         if it.is_subtree { format!("{}/**", it.path.trim_end_matches('/')) } else { it.path.clone() };
@@ -86,8 +87,8 @@ impl Tab {
                 });
                 ranking(&[Column::text("PATH", 0)], "WRITER", rows.collect(), sort)
             }
-            Tab::SlowRequests => slow_requests(snapshot),
-            Tab::Locks => locks(snapshot),
+            TopViewTab::SlowRequests => slow_requests(snapshot),
+            TopViewTab::Locks => locks(snapshot),
         }
     }
 }
@@ -104,7 +105,7 @@ pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
     for note in &snapshot.notes {
         let _ = writeln!(text, "{}", escape(note));
     }
-    for tab in Tab::ALL {
+    for tab in TopViewTab::ALL {
         let mut lines = tab.table(snapshot, None).lines(usize::MAX);
         lines.truncate(1 + PLAIN_ROWS);
         if lines.len() > 1 {

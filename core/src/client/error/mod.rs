@@ -6,7 +6,7 @@ pub(crate) mod unavailable;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{State, UnavailableReason};
+use super::{ClientUnavailableReason, State};
 use crate::wire::jute::DecodeError;
 use crate::wire::{ErrorCode, OpCode};
 
@@ -44,11 +44,11 @@ pub(super) enum ErrorCause {
     /// Authentication failed.
     AuthFailed,
     /// Every host refused the connection or could not be resolved.
-    Refused(Box<UnavailableReason>),
+    Refused(Box<ClientUnavailableReason>),
     /// No session was established within the connect timeout.
-    Timeout { reason: Option<Box<UnavailableReason>> },
+    Timeout { reason: Option<Box<ClientUnavailableReason>> },
     /// NONODE because the chroot of the connect string does not exist.
-    NoChroot(Box<UnavailableReason>),
+    NoChroot(Box<ClientUnavailableReason>),
     /// The reply could not be decoded.
     MalformedReply { error: DecodeError, write: bool },
     /// Text inside the reply could not be parsed.
@@ -187,7 +187,7 @@ impl Error {
 
     /// Returns the client-wide condition behind this error, if any: no server is available, or the chroot does not
     /// exist.
-    pub fn unavailable_reason(&self) -> Option<&UnavailableReason> {
+    pub fn unavailable_reason(&self) -> Option<&ClientUnavailableReason> {
         match &self.inner.cause {
             ErrorCause::Timeout { reason } => reason.as_deref(),
             ErrorCause::NoChroot(reason) | ErrorCause::Refused(reason) => Some(reason),

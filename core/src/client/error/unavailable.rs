@@ -11,7 +11,7 @@ use crate::client::HostFailure;
 /// [`Client::unavailable_reason`](crate::client::Client::unavailable_reason).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum UnavailableReason {
+pub enum ClientUnavailableReason {
     /// The client is not connected to any server. Calls wait until it is.
     #[non_exhaustive]
     NoServer {
@@ -36,14 +36,18 @@ pub enum UnavailableReason {
     },
 }
 
-impl fmt::Display for UnavailableReason {
+impl fmt::Display for ClientUnavailableReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            UnavailableReason::NoServer { hosts, .. } if hosts.is_empty() => write!(f, "no server has answered yet"),
-            UnavailableReason::NoServer { hosts, .. } => write!(f, "no server available: {}", format_failures(hosts)),
-            UnavailableReason::NoChroot { path } => write!(f, "the chroot {path} does not exist"),
-            UnavailableReason::Expired { is_early: false } => write!(f, "the session has expired"),
-            UnavailableReason::Expired { is_early: true } => write!(
+            ClientUnavailableReason::NoServer { hosts, .. } if hosts.is_empty() => {
+                write!(f, "no server has answered yet")
+            }
+            ClientUnavailableReason::NoServer { hosts, .. } => {
+                write!(f, "no server available: {}", format_failures(hosts))
+            }
+            ClientUnavailableReason::NoChroot { path } => write!(f, "the chroot {path} does not exist"),
+            ClientUnavailableReason::Expired { is_early: false } => write!(f, "the session has expired"),
+            ClientUnavailableReason::Expired { is_early: true } => write!(
                 f,
                 "the session ended before its timeout: the servers lost their data, a different ensemble runs at \
                  their address, or another client closed the session"
@@ -59,12 +63,12 @@ pub(crate) fn format_failures(hosts: &[HostFailure]) -> String {
 
 /// The active wait labels of a client, with a reference count for each.
 #[derive(Debug, Default)]
-pub(crate) struct WaitLabels(Mutex<BTreeMap<String, usize>>);
+pub(crate) struct AwaitedResourceLabels(Mutex<BTreeMap<String, usize>>);
 
 /// Maximum number of labels listed in a warning.
 const MAX_LISTED_LABELS: usize = 5;
 
-impl WaitLabels {
+impl AwaitedResourceLabels {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -85,19 +89,19 @@ impl WaitLabels {
 /// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct WaitLabelGuard {
-    labels: Arc<WaitLabels>,
+pub struct AwaitedResourceGuard {
+    labels: Arc<AwaitedResourceLabels>,
     label: String,
 }
 
-impl WaitLabelGuard {
-    pub(crate) fn register(labels: &Arc<WaitLabels>, label: String) -> Self {
+impl AwaitedResourceGuard {
+    pub(crate) fn register(labels: &Arc<AwaitedResourceLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        WaitLabelGuard { labels: Arc::clone(labels), label }
+        AwaitedResourceGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for WaitLabelGuard {
+impl Drop for AwaitedResourceGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -115,9 +119,9 @@ mod tests {
 
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
-        let labels = Arc::new(WaitLabels::default());
-        let held: Vec<_> = (0..7).map(|n| WaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
-        let twice = WaitLabelGuard::register(&labels, "lock /0".into());
+        let labels = Arc::new(AwaitedResourceLabels::default());
+        let held: Vec<_> = (0..7).map(|n| AwaitedResourceGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = AwaitedResourceGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::options::CreateRecord;
 use super::reads::into_owned_data;
-use crate::client::call::{Call, CallMeta, SentOperations};
+use crate::client::call::{Call, CallMeta, SentMultiOps};
 use crate::client::error::ErrorCause;
 use crate::client::session::request::RawResult;
 use crate::client::{Client, CreateOptions, Error, Version};
@@ -32,17 +32,17 @@ pub struct MultiReadBuilder {
 }
 
 /// The operations added so far, or the error of the first invalid one.
-type OperationsResult = Result<WireOperations, Error>;
+type OperationsResult = Result<MultiOpsToSend, Error>;
 
 /// The operations to send, including any that the client adds itself.
 #[derive(Debug, Default)]
-struct WireOperations {
+struct MultiOpsToSend {
     ops: Vec<MultiOp>,
     /// Indices of the operations that the client added itself and hides from the caller.
     hidden: Vec<usize>,
 }
 
-impl WireOperations {
+impl MultiOpsToSend {
     fn push(&mut self, steps: impl IntoIterator<Item = MultiOp>) {
         let first = self.ops.len();
         self.ops.extend(steps);
@@ -93,7 +93,7 @@ pub enum MultiReadOutcome {
 impl Client {
     /// Starts a transaction. Its operations are applied atomically, and each sees the effects of the earlier ones.
     pub fn multi(&self) -> MultiBuilder {
-        MultiBuilder { client: self.clone(), operations: Ok(WireOperations::default()) }
+        MultiBuilder { client: self.clone(), operations: Ok(MultiOpsToSend::default()) }
     }
 
     /// Starts a transaction that is applied only if all of the given znodes exist.
@@ -106,7 +106,7 @@ impl Client {
 
     /// Starts a batch of reads, each of which can fail independently. Requires ZooKeeper 3.6 or later.
     pub fn multi_read(&self) -> MultiReadBuilder {
-        MultiReadBuilder { client: self.clone(), operations: Ok(WireOperations::default()) }
+        MultiReadBuilder { client: self.clone(), operations: Ok(MultiOpsToSend::default()) }
     }
 }
 
@@ -162,7 +162,7 @@ impl MultiBuilder {
     /// Adds a hidden existence check. Must be called before any operation is added.
     fn require_exists(self, path: &str) -> Self {
         let mut multi = self.check(path, Version::Any);
-        if let Ok(WireOperations { ops, hidden }) = &mut multi.operations {
+        if let Ok(MultiOpsToSend { ops, hidden }) = &mut multi.operations {
             hidden.push(ops.len() - 1);
         }
         multi
@@ -198,13 +198,13 @@ impl MultiReadBuilder {
 
 /// Queues the operations with `submit`, or returns a failed call if one of them was invalid.
 fn send<T>(operations: OperationsResult, submit: impl FnOnce(&MultiRequest) -> Call<T>) -> Call<T> {
-    let WireOperations { ops, hidden } = match operations {
+    let MultiOpsToSend { ops, hidden } = match operations {
         Ok(operations) => operations,
         Err(error) => return Call::failed(error),
     };
     let request = MultiRequest { ops };
     let call = submit(&request);
-    call.with_operations(SentOperations { operations: request.ops.into_iter().map(opcode_and_path).collect(), hidden })
+    call.with_operations(SentMultiOps { operations: request.ops.into_iter().map(opcode_and_path).collect(), hidden })
 }
 
 /// Returns an operation's opcode and path.
@@ -342,7 +342,7 @@ mod tests {
             chroot,
             registration: None,
             chroot_status: None,
-            multi_ops: Some(Box::new(SentOperations { operations: operations.into(), hidden })),
+            multi_ops: Some(Box::new(SentMultiOps { operations: operations.into(), hidden })),
             withdrawn: None,
         }
     }
@@ -383,7 +383,7 @@ mod tests {
     /// The extra operations needed for version −1 must be invisible to the caller.
     #[test]
     fn hidden_operations_do_not_appear_in_results() {
-        let mut steps = WireOperations::default();
+        let mut steps = MultiOpsToSend::default();
         steps.push(set("/a".into(), Bytes::new(), Version::Is(3)));
         steps.push(set("/b".into(), Bytes::new(), WRAPPED_VERSION));
         steps.push(delete("/c".into(), WRAPPED_VERSION));

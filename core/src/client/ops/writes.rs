@@ -8,7 +8,7 @@ use crate::client::call::{Call, CallMeta};
 use crate::client::created::CreatedNode;
 use crate::client::error::ErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{RawResult, SpecialRequestKind, WatchKind};
+use crate::client::session::request::{RawResult, SessionControlRequestKind, WatchKind};
 use crate::client::{Client, CreateOptions, Error, MultiOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
     AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
@@ -94,7 +94,7 @@ impl Client {
         let credentials = credentials.into();
         let session = self.inner.chain.add_auth(self.bound.as_ref(), (scheme.to_owned(), credentials.clone()));
         let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials) };
-        let special = Some(SpecialRequestKind::Auth);
+        let special = Some(SessionControlRequestKind::Auth);
         self.submit_to(
             &session,
             OutgoingRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },

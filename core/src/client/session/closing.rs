@@ -9,7 +9,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::request::{CallResponder, EmptyRecord, QueuedRequest, SessionTime, SpecialRequestKind, WatchSink};
+use super::request::{CallResponder, EmptyRecord, QueuedRequest, SessionControlRequestKind, SessionTime, WatchSink};
 use super::{ClientSession, ConnectionState};
 use crate::client::State;
 use crate::client::error::ErrorCause;
@@ -146,5 +146,5 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
 /// Returns a `closeSession` request.
 pub(super) fn close_request<T, W>() -> QueuedRequest<T, W> {
-    QueuedRequest::new(OpCode::CloseSession, false, Some(SpecialRequestKind::Close), &EmptyRecord)
+    QueuedRequest::new(OpCode::CloseSession, false, Some(SessionControlRequestKind::Close), &EmptyRecord)
 }

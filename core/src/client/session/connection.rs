@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::OutageState;
-use super::request::{CallResponder, SessionTime, SpecialRequestKind, WatchSink};
+use super::request::{CallResponder, SessionControlRequestKind, SessionTime, WatchSink};
 use super::server_switch::ReadWriteServerSearch;
-use super::watch_table::WatchOutcome;
+use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingControlRequests, SessionOutput, backoff, rewatch,
+    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingReservedXidRequests, SessionOutput, backoff,
+    rewatch,
 };
 use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
@@ -113,7 +114,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.outputs.push_back(SessionOutput::Disconnect);
         }
         self.control.clear();
-        self.pending_control = PendingControlRequests::default();
+        self.pending_control = PendingReservedXidRequests::default();
         self.read_write_search = None;
         self.switch_deadline = None;
         if self.state.is_connected() {
@@ -264,9 +265,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         for lost in self.pending.take_outstanding() {
             if let Some(watch) = lost.watch {
                 // The session is disconnected, so there is no server watch to remove.
-                self.watches.resolve_pending(watch, WatchOutcome::NotSet);
+                self.watches.resolve_pending(watch, WatchRegistrationOutcome::NotSet);
             }
-            if lost.special == Some(SpecialRequestKind::Close) && !self.is_ended() {
+            if lost.special == Some(SessionControlRequestKind::Close) && !self.is_ended() {
                 self.pending.enqueue(close_request());
             }
             let unknown = || ErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };

@@ -54,10 +54,10 @@ use closing::ClosingState;
 use login::SaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
-    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionTime, SpecialRequestKind,
+    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionControlRequestKind, SessionTime,
     WatchRequest, WatchSink, append_frame, encode_frame,
 };
-use watch_table::{ClientWatchTable, WatchOutcome, WatchRemoval};
+use watch_table::{ClientWatchTable, WatchRegistrationOutcome, WatchRemoval};
 
 /// Target size of one write to the socket. A batch of this size takes one system call. The size is limited because
 /// requests in a batch can no longer be cancelled.
@@ -202,7 +202,7 @@ pub(super) struct ClientSession<T, W> {
     /// and pings.
     control: BytesMut,
     /// Send times of the control requests that await a reply.
-    pending_control: PendingControlRequests,
+    pending_control: PendingReservedXidRequests,
     /// Number of connections on which the session was established.
     connections: u64,
     read_write_search: Option<ReadWriteServerSearch>,
@@ -235,7 +235,7 @@ struct AuthEntry<T> {
 }
 
 #[derive(Debug, Default)]
-struct PendingControlRequests {
+struct PendingReservedXidRequests {
     pings: VecDeque<SessionTime>,
     rewatches: VecDeque<SessionTime>,
     /// Send time and index into `ClientSession::auths` of each auth request.
@@ -278,7 +278,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             sasl_exchange: None,
             login_state: None,
             control: BytesMut::new(),
-            pending_control: PendingControlRequests::default(),
+            pending_control: PendingReservedXidRequests::default(),
             connections: 0,
             read_write_search: None,
             switch_deadline: None,
@@ -324,7 +324,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
-                if request.special == Some(SpecialRequestKind::Auth) {
+                if request.special == Some(SessionControlRequestKind::Auth) {
                     request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
                     append_frame(out, &request.frame, xid::AUTH);
                     self.pending_control.auths.push_back((now, self.auths.len()));
@@ -495,7 +495,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Releases the watch reservations of requests that were never sent.
     fn release_unsent_watches(&mut self, dropped: Vec<WatchRequest<W>>) {
         for watch in dropped {
-            let removal = self.watches.resolve_pending(watch, WatchOutcome::NotSet);
+            let removal = self.watches.resolve_pending(watch, WatchRegistrationOutcome::NotSet);
             self.remove_from_server(removal);
         }
     }
@@ -507,7 +507,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             && self.closing.is_none()
         {
             let record = WatchesRequest { path: path.to_string(), kind: kind.code() };
-            let special = Some(SpecialRequestKind::RemoveWatch);
+            let special = Some(SessionControlRequestKind::RemoveWatch);
             self.pending.enqueue(QueuedRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }

@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-use super::request::{CallResponder, QueuedRequest, SessionTime, SpecialRequestKind, WatchRequest, append_frame};
+use super::request::{
+    CallResponder, QueuedRequest, SessionControlRequestKind, SessionTime, WatchRequest, append_frame,
+};
 
 /// Factor by which the queue may grow after a sweep before abandoned requests are swept again.
 const SWEEP_FACTOR: usize = 2;
@@ -29,7 +31,7 @@ pub(crate) struct OutstandingRequest<T, W> {
     /// When the request was handed to the socket, or slightly earlier.
     pub(crate) sent_at: SessionTime,
     pub(crate) write: bool,
-    pub(crate) special: Option<SpecialRequestKind>,
+    pub(crate) special: Option<SessionControlRequestKind>,
     pub(crate) responder: Option<T>,
     pub(crate) watch: Option<WatchRequest<W>>,
 }
@@ -94,7 +96,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
     /// which applied only to that connection.
     pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {
-        self.queued.retain(|request| request.special != Some(SpecialRequestKind::RemoveWatch));
+        self.queued.retain(|request| request.special != Some(SessionControlRequestKind::RemoveWatch));
         std::mem::take(&mut self.outstanding)
     }
 
@@ -143,7 +145,7 @@ mod tests {
         fn complete(self, _result: RawResult) {}
     }
 
-    fn request(special: Option<SpecialRequestKind>) -> (QueuedRequest<FakeResponder, ()>, FakeResponder) {
+    fn request(special: Option<SessionControlRequestKind>) -> (QueuedRequest<FakeResponder, ()>, FakeResponder) {
         let flag = FakeResponder::default();
         let mut request = QueuedRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
@@ -199,7 +201,7 @@ mod tests {
         let mut pending = ClientRequestQueue::new();
         pending.enqueue(request(None).0);
         write_all(&mut pending);
-        pending.enqueue(request(Some(SpecialRequestKind::RemoveWatch)).0);
+        pending.enqueue(request(Some(SessionControlRequestKind::RemoveWatch)).0);
         pending.enqueue(request(None).0);
         assert_eq!(pending.take_outstanding().len(), 1);
         assert_eq!(pending.drain_queued().len(), 1);

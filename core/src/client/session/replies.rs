@@ -3,8 +3,8 @@
 use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
-use super::request::{CallResponder, RawResult, SessionTime, SpecialRequestKind, WatchKind, WatchSink};
-use super::watch_table::WatchOutcome;
+use super::request::{CallResponder, RawResult, SessionControlRequestKind, SessionTime, WatchKind, WatchSink};
+use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSession, ConnectionState};
 use crate::client::error::ErrorCause;
 use crate::client::event::EventKind;
@@ -87,18 +87,18 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         let code = ErrorCode::from_i32(err);
         if let Some(watch) = request.watch {
             let outcome = match code {
-                ErrorCode::Ok => WatchOutcome::Set,
+                ErrorCode::Ok => WatchRegistrationOutcome::Set,
                 // `exists` is the only read that sets a watch on a missing znode.
-                ErrorCode::NoNode if watch.id.kind == WatchKind::Exist => WatchOutcome::SetOnMissing,
-                _ => WatchOutcome::NotSet,
+                ErrorCode::NoNode if watch.id.kind == WatchKind::Exist => WatchRegistrationOutcome::SetOnMissing,
+                _ => WatchRegistrationOutcome::NotSet,
             };
             let removal = self.watches.resolve_pending(watch, outcome);
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SpecialRequestKind::Close) => return self.finish(State::Closed, true),
+            Some(SessionControlRequestKind::Close) => return self.finish(State::Closed, true),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
-            Some(SpecialRequestKind::RemoveWatch) if err != 0 => {
+            Some(SessionControlRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");
             }
             _ => {}

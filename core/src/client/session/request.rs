@@ -62,7 +62,7 @@ pub(crate) struct QueuedRequest<T, W> {
     /// Whether the request changes the tree. If so, a lost reply leaves its outcome unknown.
     pub(crate) write: bool,
     /// The kind of special handling that the request needs, or `None` for an ordinary request.
-    pub(crate) special: Option<SpecialRequestKind>,
+    pub(crate) special: Option<SessionControlRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
     /// The watch to register if the request succeeds.
@@ -71,7 +71,7 @@ pub(crate) struct QueuedRequest<T, W> {
 
 /// Kinds of request that need special handling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SpecialRequestKind {
+pub(crate) enum SessionControlRequestKind {
     /// Credentials, which use a reserved xid and are resent on every connection.
     Auth,
     /// A watch removal, which is valid only on the current connection.
@@ -114,7 +114,12 @@ pub(crate) enum WatchKind {
 
 impl<T, W> QueuedRequest<T, W> {
     /// Encodes a request with no responder and no watch.
-    pub(crate) fn new(op: OpCode, write: bool, special: Option<SpecialRequestKind>, record: &impl Encode) -> Self {
+    pub(crate) fn new(
+        op: OpCode,
+        write: bool,
+        special: Option<SessionControlRequestKind>,
+        record: &impl Encode,
+    ) -> Self {
         QueuedRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
     }
 }

@@ -16,14 +16,14 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 /// State of the search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
 pub(super) struct ReadWriteServerSearch {
-    step: ProbeStep,
+    step: ServerProbeStep,
     delay: Duration,
     /// Number of hosts probed since the delay was last doubled.
     probed: usize,
 }
 
 #[derive(Debug)]
-enum ProbeStep {
+enum ServerProbeStep {
     /// The next probe starts at this time.
     Due(SessionTime),
     /// A probe of this host is in progress and times out at this time.
@@ -32,12 +32,12 @@ enum ProbeStep {
 
 impl ReadWriteServerSearch {
     pub(super) fn begin(now: SessionTime) -> Self {
-        ReadWriteServerSearch { step: ProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
+        ReadWriteServerSearch { step: ServerProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
     }
 
     pub(super) fn next_timeout(&self) -> SessionTime {
         match self.step {
-            ProbeStep::Due(at) | ProbeStep::Probing(_, at) => at,
+            ServerProbeStep::Due(at) | ServerProbeStep::Probing(_, at) => at,
         }
     }
 
@@ -48,7 +48,7 @@ impl ReadWriteServerSearch {
             self.probed = 0;
             self.delay = (self.delay * 2).min(MAX_PROBE_DELAY);
         }
-        self.step = ProbeStep::Due(now + self.delay);
+        self.step = ServerProbeStep::Due(now + self.delay);
     }
 }
 
@@ -57,7 +57,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     pub(in crate::client) fn on_writable_probe(&mut self, now: SessionTime, is_writable: bool) {
         let hosts = self.hosts.len();
         let Some(search) = &mut self.read_write_search else { return };
-        let ProbeStep::Probing(host, _) = &search.step else { return };
+        let ServerProbeStep::Probing(host, _) = &search.step else { return };
         if is_writable {
             tracing::info!(session = format_args!("0x{:x}", self.id), %host, "switching to a read-write server");
             self.preferred = Some(host.clone());
@@ -75,12 +75,12 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             return;
         };
         match search.step {
-            ProbeStep::Due(_) => {
+            ServerProbeStep::Due(_) => {
                 let host = self.hosts.advance();
-                search.step = ProbeStep::Probing(host.clone(), now + probe_timeout);
+                search.step = ServerProbeStep::Probing(host.clone(), now + probe_timeout);
                 self.outputs.push_back(SessionOutput::ProbeWritable(host));
             }
-            ProbeStep::Probing(..) => search.schedule_next(now, hosts),
+            ServerProbeStep::Probing(..) => search.schedule_next(now, hosts),
         }
     }
 

@@ -47,7 +47,7 @@ struct WatchEntry<W> {
 
 /// Whether a request set its watch on the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WatchOutcome {
+pub(crate) enum WatchRegistrationOutcome {
     /// The watch was set.
     Set,
     /// The watch was set on a znode that does not exist.
@@ -90,16 +90,20 @@ impl<W: WatchSink> ClientWatchTable<W> {
     }
 
     /// Records the outcome of a request passed to `add_pending`. Returns the server watch to remove, if any.
-    pub(crate) fn resolve_pending(&mut self, request: WatchRequest<W>, outcome: WatchOutcome) -> Option<WatchRemoval> {
+    pub(crate) fn resolve_pending(
+        &mut self,
+        request: WatchRequest<W>,
+        outcome: WatchRegistrationOutcome,
+    ) -> Option<WatchRemoval> {
         let WatchRequest { id, watcher } = request;
         let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
         slot.pending = slot.pending.saturating_sub(1);
-        if outcome != WatchOutcome::NotSet {
+        if outcome != WatchRegistrationOutcome::NotSet {
             slot.armed = true;
             if !watcher.is_abandoned() {
                 slot.watches.push(WatchEntry {
                     serial: id.serial,
-                    missing: outcome == WatchOutcome::SetOnMissing,
+                    missing: outcome == WatchRegistrationOutcome::SetOnMissing,
                     watcher,
                 });
                 self.recursive += usize::from(id.kind == WatchKind::PersistentRecursive);
@@ -302,7 +306,7 @@ mod tests {
     ) -> Option<WatchRemoval> {
         let id = id(path, kind, serial);
         table.add_pending(&id);
-        table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchOutcome::Set)
+        table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchRegistrationOutcome::Set)
     }
 
     fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: EventKind, path: &str) -> Vec<u64> {
@@ -357,8 +361,10 @@ mod tests {
         let next = id("/a", WatchKind::Child, 4);
         table.add_pending(&next);
         assert_eq!(table.remove(&id("/a", WatchKind::Child, 2)), None);
-        let removal =
-            table.resolve_pending(WatchRequest { id: next, watcher: NumberedWatchSink(4) }, WatchOutcome::NotSet);
+        let removal = table.resolve_pending(
+            WatchRequest { id: next, watcher: NumberedWatchSink(4) },
+            WatchRegistrationOutcome::NotSet,
+        );
         assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
     }
 
@@ -394,7 +400,10 @@ mod tests {
         set(&mut table, "/r", WatchKind::PersistentRecursive, 8);
         let missing = id("/e", WatchKind::Exist, 10);
         table.add_pending(&missing);
-        table.resolve_pending(WatchRequest { id: missing, watcher: NumberedWatchSink(10) }, WatchOutcome::SetOnMissing);
+        table.resolve_pending(
+            WatchRequest { id: missing, watcher: NumberedWatchSink(10) },
+            WatchRegistrationOutcome::SetOnMissing,
+        );
         set(&mut table, "/b", WatchKind::Exist, 12);
         table.add_pending(&id("/queued", WatchKind::Data, 14));
         table.disarm();

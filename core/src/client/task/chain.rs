@@ -13,11 +13,11 @@ use super::completion::CallCompletion;
 use super::shared::{NewSession, SharedSessionState};
 use crate::client::State;
 use crate::client::error::ErrorCause;
-use crate::client::error::unavailable::WaitLabels;
+use crate::client::error::unavailable::AwaitedResourceLabels;
 use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
 use crate::client::settings::SessionSettings;
-use crate::client::state::StateSender;
+use crate::client::state::SessionStateSender;
 use crate::wire::{HostPort, Secret, Zxid};
 
 /// A session that expires sooner than this after its start makes the client back off.
@@ -28,19 +28,19 @@ const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 
 /// A client's current session, and the state that outlives it. Shared by the handles and the session task.
 #[derive(Debug)]
-pub(crate) struct SessionChain {
-    head: RwLock<ChainHead>,
+pub(crate) struct ClientSessionChain {
+    head: RwLock<ClientSessionChainHead>,
     /// The state that unbound handles report.
-    pub(crate) state: StateSender,
+    pub(crate) state: SessionStateSender,
     /// Has no permits, and is closed when the client ends. Unlike `state`, it wakes waiters only once and in a fixed
     /// order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
-    pub(crate) wait_labels: Arc<WaitLabels>,
+    pub(crate) wait_labels: Arc<AwaitedResourceLabels>,
     pub(crate) clock: SleepClock,
 }
 
 #[derive(Debug)]
-struct ChainHead {
+struct ClientSessionChainHead {
     session: Arc<SharedSessionState>,
     settings: SessionSettings,
     /// Whether the application has closed or dropped the client.
@@ -49,11 +49,17 @@ struct ChainHead {
     backoff: Duration,
 }
 
-impl SessionChain {
+impl ClientSessionChain {
     pub(crate) fn new(first: Arc<SharedSessionState>, settings: SessionSettings, clock: SleepClock) -> Self {
-        let head = ChainHead { session: first, settings, is_closed: false, backoff: Duration::ZERO };
+        let head = ClientSessionChainHead { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));
-        SessionChain { head: RwLock::new(head), state: StateSender::new(), ended, wait_labels: Arc::default(), clock }
+        ClientSessionChain {
+            head: RwLock::new(head),
+            state: SessionStateSender::new(),
+            ended,
+            wait_labels: Arc::default(),
+            clock,
+        }
     }
 
     /// Returns the newest session, even if it has ended.
@@ -134,11 +140,11 @@ impl SessionChain {
         successor
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, ChainHead> {
+    fn read(&self) -> RwLockReadGuard<'_, ClientSessionChainHead> {
         self.head.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, ChainHead> {
+    fn write(&self) -> RwLockWriteGuard<'_, ClientSessionChainHead> {
         self.head.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::client::UnavailableReason;
+use crate::client::ClientUnavailableReason;
 use crate::client::error::ErrorCause;
 use crate::client::session::request::RawResult;
 use crate::wire::ErrorCode;
@@ -32,8 +32,8 @@ impl ChrootStatus {
     }
 
     /// Returns the `NoChroot` reason for this chroot.
-    pub(crate) fn unavailable_reason(&self) -> UnavailableReason {
-        UnavailableReason::NoChroot { path: self.path.to_string() }
+    pub(crate) fn unavailable_reason(&self) -> ClientUnavailableReason {
+        ClientUnavailableReason::NoChroot { path: self.path.to_string() }
     }
 
     /// Returns whether a server path is the chroot or one of its descendants.

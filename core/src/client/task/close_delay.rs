@@ -6,33 +6,33 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The longest time for which [`CloseDelay`] guards can postpone a close.
+/// The longest time for which [`ClientCloseDelayGuard`] guards can postpone a close.
 pub(crate) const MAX_CLOSE_DELAY: Duration = Duration::from_secs(5);
 
 /// A guard that postpones the closing of a client. See [`Client::delay_close`](crate::client::Client::delay_close).
 #[derive(Debug)]
 #[must_use = "the delay ends when this is dropped"]
-pub struct CloseDelay {
+pub struct ClientCloseDelayGuard {
     _receivers: Vec<watch::Receiver<()>>,
 }
 
 /// Counts the guards of one client, or of all clients that share their threads. Clones share the count.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CloseDelays {
+pub(crate) struct ClientCloseDelayCounter {
     /// Each guard holds a receiver.
     guards: watch::Sender<()>,
     /// The end of the wait, which the first waiter sets for all.
     deadline: Arc<OnceLock<Instant>>,
 }
 
-impl CloseDelay {
+impl ClientCloseDelayGuard {
     /// Returns a guard that counts in each of `counters`.
-    pub(crate) fn new<'a>(counters: impl IntoIterator<Item = &'a CloseDelays>) -> Self {
-        CloseDelay { _receivers: counters.into_iter().map(|counter| counter.guards.subscribe()).collect() }
+    pub(crate) fn new<'a>(counters: impl IntoIterator<Item = &'a ClientCloseDelayCounter>) -> Self {
+        ClientCloseDelayGuard { _receivers: counters.into_iter().map(|counter| counter.guards.subscribe()).collect() }
     }
 }
 
-impl CloseDelays {
+impl ClientCloseDelayCounter {
     pub(crate) fn is_empty(&self) -> bool {
         self.guards.is_closed()
     }

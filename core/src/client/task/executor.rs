@@ -12,7 +12,7 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::close_delay::{CloseDelay, CloseDelays, MAX_CLOSE_DELAY};
+use super::close_delay::{ClientCloseDelayCounter, ClientCloseDelayGuard, MAX_CLOSE_DELAY};
 use crate::client::Error;
 
 /// Time allowed beyond [`MAX_CLOSE_DELAY`] for each client thread (session and background) to exit when the
@@ -31,7 +31,7 @@ pub(crate) struct SessionExecutor {
     /// Keeps the dedicated threads alive, if the client uses them.
     threads: Option<Arc<ClientThreads>>,
     /// The guards that postpone closing this client.
-    close_delays: CloseDelays,
+    close_delays: ClientCloseDelayCounter,
 }
 
 /// The threads that the clients of one runtime share.
@@ -43,7 +43,7 @@ struct ClientThreads {
     /// Holds `None` if the thread could not be spawned.
     background: OnceLock<Option<RuntimeThread>>,
     /// The guards that postpone stopping the threads when `parent` shuts down.
-    close_delays: CloseDelays,
+    close_delays: ClientCloseDelayCounter,
 }
 
 /// A thread with its own runtime. Dropping this handle stops the thread.
@@ -78,22 +78,22 @@ impl SessionExecutor {
     pub(crate) fn new(dedicated_thread: bool) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(Error::invalid)?;
         if !dedicated_thread {
-            return Ok(SessionExecutor { runtime, threads: None, close_delays: CloseDelays::default() });
+            return Ok(SessionExecutor { runtime, threads: None, close_delays: ClientCloseDelayCounter::default() });
         }
         let threads = ClientThreads::of(runtime)
             .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
         Ok(SessionExecutor {
             runtime: threads.session.runtime.clone(),
             threads: Some(threads),
-            close_delays: CloseDelays::default(),
+            close_delays: ClientCloseDelayCounter::default(),
         })
     }
 
-    pub(crate) fn delay_close(&self) -> CloseDelay {
-        CloseDelay::new(self.threads.iter().map(|threads| &threads.close_delays).chain([&self.close_delays]))
+    pub(crate) fn delay_close(&self) -> ClientCloseDelayGuard {
+        ClientCloseDelayGuard::new(self.threads.iter().map(|threads| &threads.close_delays).chain([&self.close_delays]))
     }
 
-    /// Calls `close` once this client's [`CloseDelay`] guards allow it, which is at once if there are none.
+    /// Calls `close` once this client's [`ClientCloseDelayGuard`] guards allow it, which is at once if there are none.
     pub(crate) fn after_close_delays(&self, close: impl FnOnce() + Send + 'static) {
         if self.close_delays.is_empty() {
             return close();
@@ -135,7 +135,7 @@ impl ClientThreads {
         if let Some(threads) = running.iter().filter_map(Weak::upgrade).find(is_usable) {
             return Ok(threads);
         }
-        let close_delays = CloseDelays::default();
+        let close_delays = ClientCloseDelayCounter::default();
         let session = spawn_thread("menagerie-session", &parent, close_delays.clone())?;
         let threads = Arc::new(ClientThreads { parent, session, background: OnceLock::new(), close_delays });
         running.push(Arc::downgrade(&threads));
@@ -162,7 +162,7 @@ impl RuntimeThread {
 }
 
 /// Spawns a thread with its own runtime. The thread stops when `parent` shuts down, at the latest.
-fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelays) -> io::Result<RuntimeThread> {
+fn spawn_thread(name: &str, parent: &Handle, close_delays: ClientCloseDelayCounter) -> io::Result<RuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
     let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Holds at most one value of each type.
 #[derive(Debug, Default)]
-pub(crate) struct Extensions(Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>);
+pub(crate) struct ClientExtensionMap(Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>);
 
-impl Extensions {
+impl ClientExtensionMap {
     /// Returns the value of type `T`, creating it with `init` on first use.
     pub(crate) fn get_or_init<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
         let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);

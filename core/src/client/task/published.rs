@@ -8,7 +8,7 @@ use crate::client::session::SessionSnapshot;
 
 /// The latest status published by the session task.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct PublishedStatus {
+pub(crate) struct SessionTaskStatus {
     pub(crate) session: SessionSnapshot,
     pub(crate) server: Option<SocketAddr>,
     pub(crate) valid_until: Option<SleepAwareInstant>,

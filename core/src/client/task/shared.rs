@@ -7,13 +7,13 @@ use tokio::time::Instant;
 
 use super::completion::CallCompletion;
 use super::event_queue::WatchEventQueue;
-use super::extensions::Extensions;
-use super::published::PublishedStatus;
+use super::extensions::ClientExtensionMap;
+use super::published::SessionTaskStatus;
 use crate::client::HostFailure;
 use crate::client::error::ErrorCause;
 use crate::client::session::request::SessionCommand;
 use crate::client::session::{SessionConfig, SessionSnapshot};
-use crate::client::state::StateSender;
+use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
 pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQueue>>;
@@ -30,13 +30,13 @@ pub(crate) type CommandReceiver = mpsc::UnboundedReceiver<DriverCommand>;
 pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.
     pub(crate) commands: CommandSender,
-    pub(crate) state: StateSender,
-    pub(crate) published: Mutex<PublishedStatus>,
+    pub(crate) state: SessionStateSender,
+    pub(crate) published: Mutex<SessionTaskStatus>,
     /// The last connection failure of each host.
     pub(crate) failures: watch::Sender<Vec<HostFailure>>,
     /// Host name of the latest connection, as in the connect string.
     pub(crate) host: Mutex<String>,
-    pub(crate) extensions: Extensions,
+    pub(crate) extensions: ClientExtensionMap,
 }
 
 /// A session that accepts commands, but that the session task has not started yet.
@@ -49,7 +49,7 @@ pub(crate) struct NewSession {
 impl NewSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        let published = PublishedStatus {
+        let published = SessionTaskStatus {
             session: SessionSnapshot::initial(&config),
             server: None,
             valid_until: None,
@@ -57,18 +57,18 @@ impl NewSession {
         };
         let shared = SharedSessionState {
             commands: sender,
-            state: StateSender::new(),
+            state: SessionStateSender::new(),
             published: Mutex::new(published),
             failures: watch::Sender::default(),
             host: Mutex::default(),
-            extensions: Extensions::default(),
+            extensions: ClientExtensionMap::default(),
         };
         NewSession { config, shared: Arc::new(shared), commands }
     }
 }
 
 impl SharedSessionState {
-    pub(crate) fn published(&self) -> PublishedStatus {
+    pub(crate) fn published(&self) -> SessionTaskStatus {
         *self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -12,11 +12,11 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
-use super::chain::SessionChain;
+use super::chain::ClientSessionChain;
 use super::clock::SleepAwareInstant;
 use super::completion::CallCompletion;
 use super::event_queue::WatchEventQueue;
-use super::published::PublishedStatus;
+use super::published::SessionTaskStatus;
 use super::shared::{CommandReceiver, NewSession, SharedSessionState};
 use crate::client::State;
 use crate::client::error::unavailable;
@@ -50,7 +50,7 @@ pub(crate) enum SessionRenewalPolicy {
 /// The driver is created before the first poll, so that dropping the task ends the client even if it never ran.
 pub(crate) fn run(
     first: NewSession,
-    chain: Arc<SessionChain>,
+    chain: Arc<ClientSessionChain>,
     connector: ServerConnector,
     renewal: SessionRenewalPolicy,
 ) -> impl Future<Output = ()> + Send + use<> {
@@ -68,7 +68,7 @@ struct SessionDriver {
     session: ClientSession<CallCompletion, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
     commands: CommandReceiver,
-    chain: Arc<SessionChain>,
+    chain: Arc<ClientSessionChain>,
     renewal: SessionRenewalPolicy,
     /// The driver of the next session, once this one has expired.
     successor: Option<Box<SessionDriver>>,
@@ -78,7 +78,7 @@ struct SessionDriver {
     /// Total system sleep that `start` has already been adjusted for.
     slept: Duration,
     connector: ServerConnector,
-    stream_state: StreamState,
+    stream_state: ClientStreamState,
     out: BytesMut,
     input: BytesMut,
     /// The four-letter probe in progress, if any.
@@ -88,15 +88,15 @@ struct SessionDriver {
     published: Option<(Option<SocketAddr>, SessionSnapshot)>,
 }
 
-type ProbeFuture = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
+type ProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;
 
 /// The result of an `isro` or `srvr` probe.
-enum ProbeResult {
+enum ServerProbeResult {
     Writable(bool),
     State(Option<ServingState>),
 }
 
-enum StreamState {
+enum ClientStreamState {
     /// Not connected. Holds the attempts in progress, oldest first.
     Down(Vec<ConnectAttempt>),
     Open(ClientStream),
@@ -116,7 +116,7 @@ enum IoEvent {
 impl SessionDriver {
     fn new(
         session: NewSession,
-        chain: Arc<SessionChain>,
+        chain: Arc<ClientSessionChain>,
         connector: ServerConnector,
         renewal: SessionRenewalPolicy,
     ) -> Self {
@@ -132,7 +132,7 @@ impl SessionDriver {
             renewal,
             successor: None,
             start: Instant::now(),
-            stream_state: StreamState::Down(Vec::new()),
+            stream_state: ClientStreamState::Down(Vec::new()),
             out: BytesMut::new(),
             input: BytesMut::new(),
             probe: None,
@@ -162,8 +162,8 @@ impl SessionDriver {
                 biased;
                 event = self.stream_state.next_event(&self.out, &mut self.input) => self.on_io_event(event),
                 result = next_probe_result(&mut self.probe) => match result {
-                    ProbeResult::Writable(is_writable) => self.session.on_writable_probe(self.now(), is_writable),
-                    ProbeResult::State(state) => self.session.on_state_probe(state),
+                    ServerProbeResult::Writable(is_writable) => self.session.on_writable_probe(self.now(), is_writable),
+                    ServerProbeResult::State(state) => self.session.on_state_probe(state),
                 },
                 () = timer.as_mut() => self.session.handle_timeout(self.now()),
                 // The channel stays open, because `shared` holds a sender. The last handle sends `Close` instead.
@@ -213,11 +213,11 @@ impl SessionDriver {
                 SessionOutput::Disconnect => self.disconnect(),
                 SessionOutput::ProbeWritable(host) => {
                     let is_writable = four_letter::probe_writable(self.connector.clone(), host);
-                    self.probe = Some(Box::pin(async { ProbeResult::Writable(is_writable.await) }));
+                    self.probe = Some(Box::pin(async { ServerProbeResult::Writable(is_writable.await) }));
                 }
                 SessionOutput::ProbeState(host) => {
                     let state = four_letter::probe_state(self.connector.clone(), host);
-                    self.probe = Some(Box::pin(async { ProbeResult::State(state.await) }));
+                    self.probe = Some(Box::pin(async { ServerProbeResult::State(state.await) }));
                 }
                 SessionOutput::Failures(failures) => {
                     self.shared.failures.send_replace(failures);
@@ -245,13 +245,13 @@ impl SessionDriver {
         let connector = self.connector.clone();
         let attempt: ConnectAttempt = Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
         match &mut self.stream_state {
-            StreamState::Down(attempts) => {
+            ClientStreamState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
                     drop(attempts.remove(0));
                 }
                 attempts.push(attempt);
             }
-            StreamState::Open(_) => self.stream_state = StreamState::Down(vec![attempt]),
+            ClientStreamState::Open(_) => self.stream_state = ClientStreamState::Down(vec![attempt]),
         }
     }
 
@@ -277,14 +277,17 @@ impl SessionDriver {
             let valid_until =
                 snapshot.valid_until.map(|time| SleepAwareInstant { instant: (start + time).into_std(), slept });
             let disconnected_since = snapshot.disconnected_since.map(|time| (self.start + time).into_std());
-            let published = PublishedStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
+            let published =
+                SessionTaskStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
             *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = published;
         }
     }
 
     /// Fetches the next batch from the session once the previous one is written.
     fn fill_write_buffer(&mut self) {
-        if self.out.is_empty() && matches!(self.stream_state, StreamState::Open(_)) && self.session.wants_to_transmit()
+        if self.out.is_empty()
+            && matches!(self.stream_state, ClientStreamState::Open(_))
+            && self.session.wants_to_transmit()
         {
             let now = self.now();
             self.session.transmit(now, &mut self.out);
@@ -310,7 +313,7 @@ impl SessionDriver {
                 self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
                 // Replacing the state cancels the other attempts.
-                self.stream_state = StreamState::Open(stream);
+                self.stream_state = ClientStreamState::Open(stream);
                 self.session.on_connected(now, host, sasl_exchange);
             }
             IoEvent::ConnectFailed(host, error) => self.session.on_connect_failed(now, &host, &error),
@@ -331,7 +334,7 @@ impl SessionDriver {
     }
 
     fn disconnect(&mut self) {
-        self.stream_state = StreamState::Down(Vec::new());
+        self.stream_state = ClientStreamState::Down(Vec::new());
         self.server = None;
         self.out.clear();
         self.input.clear();
@@ -346,10 +349,10 @@ impl Drop for SessionDriver {
         while let Ok(command) = self.commands.try_recv() {
             self.session.handle(self.now(), command);
         }
-        if matches!(self.stream_state, StreamState::Open(_)) {
+        if matches!(self.stream_state, ClientStreamState::Open(_)) {
             self.session.transmit(self.now(), &mut self.out);
         }
-        if let StreamState::Open(stream) = &mut self.stream_state
+        if let ClientStreamState::Open(stream) = &mut self.stream_state
             && self.session.write_final_close(self.start.elapsed(), &mut self.out)
         {
             stream.write_before_close(&self.out);
@@ -365,16 +368,16 @@ impl Drop for SessionDriver {
     }
 }
 
-impl StreamState {
+impl ClientStreamState {
     /// Waits until a connection attempt completes, part of `out` is written, or bytes are read into `input`. Cancel
     /// safe.
     async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> IoEvent {
         match self {
-            StreamState::Down(attempts) => match next_completed(attempts).await {
+            ClientStreamState::Down(attempts) => match next_completed(attempts).await {
                 (host, Ok(opened)) => IoEvent::Connected(host, opened),
                 (host, Err(error)) => IoEvent::ConnectFailed(host, error),
             },
-            StreamState::Open(stream) => {
+            ClientStreamState::Open(stream) => {
                 if input.capacity() - input.len() < MIN_READ_BUFFER_SPACE {
                     input.reserve(READ_BUFFER_BYTES);
                 }
@@ -400,7 +403,7 @@ impl StreamState {
 }
 
 /// Waits for the probe in progress and clears it. Never completes if there is none.
-async fn next_probe_result(probe: &mut Option<ProbeFuture>) -> ProbeResult {
+async fn next_probe_result(probe: &mut Option<ProbeFuture>) -> ServerProbeResult {
     let Some(future) = probe else { return std::future::pending().await };
     let result = future.await;
     *probe = None;
@@ -417,7 +420,7 @@ mod tests {
     #[tokio::test]
     async fn zero_length_write_fails_the_connection() {
         let full = Cursor::new(Box::<[u8]>::default());
-        let mut stream_state = StreamState::Open(ClientStream::Other(Box::new(full)));
+        let mut stream_state = ClientStreamState::Open(ClientStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
         assert!(matches!(event, IoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
     }

@@ -17,11 +17,11 @@ pub(super) struct StoredSchedule {
     next: String,
     started: u64,
     missed: u64,
-    history: Vec<StoredTick>,
+    history: Vec<StoredScheduleTick>,
 }
 
 #[derive(Deserialize)]
-struct StoredTick {
+struct StoredScheduleTick {
     scheduled: String,
     ticks: usize,
     outcome: String,
@@ -32,7 +32,7 @@ struct StoredTick {
 }
 
 /// The next tick, or a record of the history.
-pub(super) struct TickSummary {
+pub(super) struct ScheduleTickSummary {
     pub(super) role: RecipeRole,
     /// The time of the tick, as text.
     pub(super) scheduled: Bytes,
@@ -54,7 +54,7 @@ impl StoredSchedule {
     }
 
     /// Returns the next tick, followed by the history from newest to oldest.
-    pub(super) fn into_ticks(self, now_ms: i64) -> Vec<TickSummary> {
+    pub(super) fn into_ticks(self, now_ms: i64) -> Vec<ScheduleTickSummary> {
         let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
         let ahead_ms = unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms));
         let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) { RecipeRole::Overdue } else { RecipeRole::Next };
@@ -64,13 +64,13 @@ impl StoredSchedule {
             None => String::new(),
         };
         let details = format!("{}{zone}{due}; {} started, {} missed", self.schedule, self.started, self.missed);
-        let next = TickSummary { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
-        std::iter::once(next).chain(self.history.into_iter().rev().map(StoredTick::into_summary)).collect()
+        let next = ScheduleTickSummary { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
+        std::iter::once(next).chain(self.history.into_iter().rev().map(StoredScheduleTick::into_summary)).collect()
     }
 }
 
-impl StoredTick {
-    fn into_summary(self) -> TickSummary {
+impl StoredScheduleTick {
+    fn into_summary(self) -> ScheduleTickSummary {
         let role = match self.outcome.as_str() {
             "running" => RecipeRole::Running,
             "succeeded" => RecipeRole::Done,
@@ -88,7 +88,7 @@ impl StoredTick {
             _ => format!("on {}{took}", self.runner),
         };
         let details = if self.message.is_empty() { subject } else { format!("{subject}: {}", self.message) };
-        TickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details, count: self.ticks }
+        ScheduleTickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details, count: self.ticks }
     }
 }
 

@@ -78,7 +78,7 @@ impl<'a> LazyTreeGuard<'a> {
 /// Outcome of [`RequestPipeline::submit`].
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub enum SubmitOutcome {
+pub enum PipelineSubmitOutcome {
     /// The request was answered, queued or dispatched.
     Accepted,
     /// An `auth` request, with its xid and body. The caller must answer it.
@@ -137,37 +137,39 @@ impl<T> RequestPipeline<T> {
         host: &mut impl PipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         frame: Bytes,
-    ) -> SubmitOutcome {
+    ) -> PipelineSubmitOutcome {
         let Ok(RequestHeader { xid, op: code }) = RequestHeader::from_bytes(&frame) else {
             self.is_closing = true;
-            return SubmitOutcome::MissingHeader;
+            return PipelineSubmitOutcome::MissingHeader;
         };
         let (frame_bytes, mut body) = (frame.len(), frame);
         body.advance(REQUEST_HEADER_BYTES);
         let (route, op) = route(code);
         self.is_active = op != Some(OpCode::Ping);
         let (state, outcome) = match (route, op) {
-            (RequestRoute::Auth, Some(OpCode::Sasl)) => return SubmitOutcome::Sasl(xid, body),
-            (RequestRoute::Auth, _) => return SubmitOutcome::Auth(xid, body),
-            _ if !host.caller().auth.has_required_auth(host.ids()) => return SubmitOutcome::Unauthenticated(xid),
+            (RequestRoute::Auth, Some(OpCode::Sasl)) => return PipelineSubmitOutcome::Sasl(xid, body),
+            (RequestRoute::Auth, _) => return PipelineSubmitOutcome::Auth(xid, body),
+            _ if !host.caller().auth.has_required_auth(host.ids()) => {
+                return PipelineSubmitOutcome::Unauthenticated(xid);
+            }
             (RequestRoute::Read, Some(op)) if self.pending.is_empty() && self.catch_up(host, view) => {
                 if self.serve_read(host, view, ReadRequest { xid, op, body: &body }, MAX_CHEAP_READ_COST, None) {
-                    return SubmitOutcome::Accepted;
+                    return PipelineSubmitOutcome::Accepted;
                 }
-                (RequestState::QueuedRead, SubmitOutcome::Accepted)
+                (RequestState::QueuedRead, PipelineSubmitOutcome::Accepted)
             }
-            (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, SubmitOutcome::Accepted),
+            (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, PipelineSubmitOutcome::Accepted),
             (RequestRoute::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
                 let tag = host.tag(Some(op), &mut body);
                 self.refuse(host, view, xid, &tag, ErrorCode::NoAuth);
-                return SubmitOutcome::Accepted;
+                return PipelineSubmitOutcome::Accepted;
             }
-            (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, SubmitOutcome::Accepted),
+            (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, PipelineSubmitOutcome::Accepted),
             _ if self.pending.is_empty() || host.planted_bug() == Some(PipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
-                return SubmitOutcome::UnknownOpcode(code);
+                return PipelineSubmitOutcome::UnknownOpcode(code);
             }
-            _ => (RequestState::UnknownOpcode, SubmitOutcome::UnknownOpcode(code)),
+            _ => (RequestState::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
         self.pending.push(PipelinedRequest { xid, op, bytes: frame_bytes + host.ids_bytes(), tag, body, state });

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
-use crate::replica::{ConnId, EventSink};
+use crate::replica::{ClientEventSink, ConnId};
 use crate::state::auth::AuthConfig;
 use crate::wire::jute::Encode;
 use crate::wire::proto::{PathRequest, ReplyHeader};
@@ -46,7 +46,7 @@ impl PipelineHost for TestPipelineHost {
 
 struct NullSink;
 
-impl EventSink for NullSink {
+impl ClientEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
@@ -76,7 +76,7 @@ fn writes_are_dispatched_without_locking_the_tree() {
     let (mut pipeline, mut host, shared) = setup();
     let mut view = LazyTreeGuard::new(&shared);
     pipeline.advance(&mut host, &mut view);
-    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::SetData)), SubmitOutcome::Accepted);
+    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::SetData)), PipelineSubmitOutcome::Accepted);
     assert_eq!((pipeline.take_dispatched().len(), view.tree.is_some()), (1, false));
 }
 
@@ -86,7 +86,7 @@ fn event_queued_just_before_the_tree_is_locked_precedes_the_read() {
     let mut view = LazyTreeGuard::new(&shared);
     pipeline.advance(&mut host, &mut view);
     host.messages.push_back(ReplicaMessage::Event(reply_frame(-1)));
-    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), SubmitOutcome::Accepted);
+    assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), PipelineSubmitOutcome::Accepted);
     assert_eq!((output_xids(&mut pipeline), view.tree.is_some()), (vec![-1, 1], true));
 }
 
@@ -96,7 +96,7 @@ fn unknown_opcode_is_rejected_in_order_and_later_requests_are_discarded() {
     let mut view = LazyTreeGuard::new(&shared);
     for (xid, op) in [(1, OpCode::SetData), (2, OpCode::Check), (3, OpCode::SetData), (4, OpCode::WhoAmI)] {
         let outcome = pipeline.submit(&mut host, &mut view, request(xid, op));
-        assert_eq!(outcome == SubmitOutcome::Accepted, op != OpCode::Check);
+        assert_eq!(outcome == PipelineSubmitOutcome::Accepted, op != OpCode::Check);
     }
     assert!(pipeline.output().is_empty() && !pipeline.is_closing());
     host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
@@ -114,7 +114,10 @@ fn expensive_read_keeps_its_position_and_sets_its_watch_only_when_admitted() {
         let expensive = Bytes::from([request(2, OpCode::Exists), body].concat());
         let frames = [request(1, OpCode::SetData), expensive, request(3, OpCode::WhoAmI)];
         for frame in frames.into_iter().skip(usize::from(!is_behind_a_write)) {
-            assert_eq!(pipeline.submit(&mut host, &mut LazyTreeGuard::new(&shared), frame), SubmitOutcome::Accepted);
+            assert_eq!(
+                pipeline.submit(&mut host, &mut LazyTreeGuard::new(&shared), frame),
+                PipelineSubmitOutcome::Accepted
+            );
         }
         if is_behind_a_write {
             host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
@@ -137,7 +140,7 @@ fn iteration_ends_after_a_bounded_number_of_cheap_reads() {
     let (mut pipeline, mut host, shared) = setup();
     let mut view = LazyTreeGuard::new(&shared);
     while pipeline.can_submit(&host) {
-        assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), SubmitOutcome::Accepted);
+        assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), PipelineSubmitOutcome::Accepted);
     }
     assert_eq!(output_xids(&mut pipeline).len(), 256);
 }

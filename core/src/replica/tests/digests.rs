@@ -30,7 +30,11 @@ fn wrong_digests_from_the_leader_discard_no_tree() {
     let mut ensemble = TestEnsemble::new();
     assert_eq!(commit_claims(&mut ensemble, 3, 7), 3);
     let follower = ensemble.follower();
-    assert_eq!(ensemble.member(follower).shared.tree_status(), TreeStatus::Exact, "a quorum has confirmed the tree");
+    assert_eq!(
+        ensemble.member(follower).shared.tree_status(),
+        TreeIntegrityStatus::Exact,
+        "a quorum has confirmed the tree"
+    );
     assert!(ensemble.connect(follower, CONN, 0).is_some());
 }
 

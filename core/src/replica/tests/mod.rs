@@ -33,7 +33,7 @@ use crate::wire::proto::{
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
-/// An `EventSink` that records events and replies in order.
+/// A `ClientEventSink` that records events and replies in order.
 #[derive(Default, Clone)]
 struct RecordingSink(Arc<Mutex<Vec<RecordedEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
 
@@ -47,7 +47,7 @@ struct RecordedReply {
 /// A recorded watch event: the recipients and the frame.
 type RecordedEvent = (BTreeSet<ConnId>, Bytes);
 
-impl EventSink for RecordingSink {
+impl ClientEventSink for RecordingSink {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         self.0.lock().unwrap().push((connections.clone(), frame));
     }

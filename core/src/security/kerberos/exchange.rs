@@ -77,7 +77,7 @@ pub(crate) struct GssAcceptor {
 }
 
 /// The result of processing one token in a `GssAcceptor`.
-pub(crate) enum AcceptStep {
+pub(crate) enum GssAcceptStep {
     /// The exchange continues: send this token, and pass the reply to this acceptor.
     Continue(GssAcceptor, Secret),
     /// The peer is authenticated as the ticket's principal. Any authorization identity that it requested is ignored.
@@ -94,24 +94,24 @@ impl GssAcceptor {
     }
 
     /// Processes one token from the peer. An exchange has at most three.
-    pub(crate) async fn process(self, token: Secret) -> Result<AcceptStep, KerberosError> {
+    pub(crate) async fn process(self, token: Secret) -> Result<GssAcceptStep, KerberosError> {
         require(token.len() <= MAX_TOKEN_BYTES, "it is too long")?;
         run_blocking(&ACCEPTOR_PERMITS, move || self.step(&token)).await
     }
 
-    fn step(mut self, token: &[u8]) -> Result<AcceptStep, KerberosError> {
+    fn step(mut self, token: &[u8]) -> Result<GssAcceptStep, KerberosError> {
         if !self.context.is_complete() {
             require(!token.is_empty(), "it is empty, so the peer is probably using a password (DIGEST-MD5)")?;
             let proof = self.context.step(token)?;
             require(self.context.is_complete(), "it is not a ticket")?;
             if !proof.is_empty() {
-                return Ok(AcceptStep::Continue(self, proof));
+                return Ok(GssAcceptStep::Continue(self, proof));
             }
         }
         if !self.has_offered {
             self.has_offered = true;
             let offer = self.context.sign(&NO_SECURITY_LAYER)?;
-            return Ok(AcceptStep::Continue(self, offer));
+            return Ok(GssAcceptStep::Continue(self, offer));
         }
         let choice = self.context.verify(token)?;
         require(
@@ -120,7 +120,7 @@ impl GssAcceptor {
         )?;
         let (principal, default_realm) = self.context.names()?;
         require(!principal.starts_with(ANONYMOUS), "its ticket is anonymous")?;
-        Ok(AcceptStep::Authenticated { principal, default_realm })
+        Ok(GssAcceptStep::Authenticated { principal, default_realm })
     }
 }
 

@@ -37,7 +37,7 @@ use stub::GssContext;
 #[doc(hidden)]
 pub use environment::KerberosEnvironment;
 pub use error::KerberosError;
-pub(crate) use exchange::{AcceptStep, GssAcceptor, GssInitiator};
+pub(crate) use exchange::{GssAcceptStep, GssAcceptor, GssInitiator};
 
 /// The name of the server that an initiator authenticates to.
 #[cfg_attr(not(feature = "kerberos"), expect(dead_code, reason = "only the GSSAPI backend reads it"))]

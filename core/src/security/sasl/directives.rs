@@ -7,16 +7,16 @@ const MAX_TOKEN_BYTES: usize = 4096;
 /// Error for a token that is too long, is not a list of directives, or repeats a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed DIGEST-MD5 token")]
-pub(super) struct MalformedToken;
+pub(super) struct MalformedDigestMd5Token;
 
 /// The directives of a token, in their original order.
 #[derive(Debug)]
 pub(super) struct DigestMd5Directives(Vec<(String, String)>);
 
 impl DigestMd5Directives {
-    pub(super) fn parse(token: &[u8]) -> Result<Self, MalformedToken> {
+    pub(super) fn parse(token: &[u8]) -> Result<Self, MalformedDigestMd5Token> {
         if token.len() > MAX_TOKEN_BYTES {
-            return Err(MalformedToken);
+            return Err(MalformedDigestMd5Token);
         }
         // Non-ASCII bytes occur only inside values, so split the token as Latin-1 first and decode the values
         // afterwards.
@@ -28,12 +28,12 @@ impl DigestMd5Directives {
             if rest.is_empty() {
                 break;
             }
-            let (key, after) = rest.split_once('=').ok_or(MalformedToken)?;
+            let (key, after) = rest.split_once('=').ok_or(MalformedDigestMd5Token)?;
             let (value, after) = value(after.trim_start())?;
             let key = key.trim().to_ascii_lowercase();
             // Only `realm` may repeat, because a server can offer several realms.
             if key.is_empty() || (key != "realm" && directives.iter().any(|(named, _)| *named == key)) {
-                return Err(MalformedToken);
+                return Err(MalformedDigestMd5Token);
             }
             directives.push((key, value));
             rest = after;
@@ -42,7 +42,7 @@ impl DigestMd5Directives {
         if is_utf_8 {
             for (_, value) in &mut directives {
                 let bytes = value.chars().map(|c| c as u8).collect();
-                *value = String::from_utf8(bytes).map_err(|_| MalformedToken)?;
+                *value = String::from_utf8(bytes).map_err(|_| MalformedDigestMd5Token)?;
             }
         }
         Ok(DigestMd5Directives(directives))
@@ -59,7 +59,7 @@ impl DigestMd5Directives {
 }
 
 /// Parses the value at the start of `text`, and returns it with the text after the following comma.
-fn value(text: &str) -> Result<(String, &str), MalformedToken> {
+fn value(text: &str) -> Result<(String, &str), MalformedDigestMd5Token> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (value, rest) = text.split_once(',').unwrap_or((text, ""));
         return Ok((value.trim_end().to_owned(), rest));
@@ -73,14 +73,14 @@ fn value(text: &str) -> Result<(String, &str), MalformedToken> {
                 return match rest.strip_prefix(',') {
                     Some(rest) => Ok((value, rest)),
                     None if rest.is_empty() => Ok((value, rest)),
-                    None => Err(MalformedToken),
+                    None => Err(MalformedDigestMd5Token),
                 };
             }
-            '\\' => value.push(chars.next().ok_or(MalformedToken)?.1),
+            '\\' => value.push(chars.next().ok_or(MalformedDigestMd5Token)?.1),
             c => value.push(c),
         }
     }
-    Err(MalformedToken)
+    Err(MalformedDigestMd5Token)
 }
 
 /// Wraps `value` in double quotes, escaping quotes and backslashes.

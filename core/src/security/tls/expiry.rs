@@ -17,16 +17,16 @@ pub(crate) struct CertificateExpiry {
 }
 
 /// Tracks the earliest expiry among the certificates of one configuration while its files change.
-pub(crate) struct ExpiryTracker {
+pub(crate) struct CertificateExpiryTracker {
     config: TlsConfig,
     /// The stamps of the files from which `earliest` was read.
     file_stamps: Option<Vec<FileStamp>>,
     earliest: Option<CertificateExpiry>,
 }
 
-impl ExpiryTracker {
+impl CertificateExpiryTracker {
     pub(crate) fn new(config: &TlsConfig) -> Self {
-        ExpiryTracker { config: config.clone(), file_stamps: None, earliest: None }
+        CertificateExpiryTracker { config: config.clone(), file_stamps: None, earliest: None }
     }
 
     /// Returns the earliest expiry, after reading the files again if they have changed. Blocks on file I/O.

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::error::TlsError;
-use super::settings::{CertificateStore, ClientAuth, StoreLocation, TlsConfig, TlsVersion};
+use super::settings::{CertificateStore, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 use crate::properties;
 
 /// The outcome of applying a property that has a valid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PropertyOutcome {
+pub(crate) enum TlsPropertyOutcome {
     /// The property was applied, or it requests behaviour that is already in effect.
     Applied,
     /// The property has no effect. Holds an explanation for the operator.
@@ -36,7 +36,7 @@ const DETECTION_TIMEOUT_IGNORED: &str =
 ///
 /// # Errors
 /// A description of the allowed values, if `value` is invalid.
-pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<PropertyOutcome, String> {
+pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<TlsPropertyOutcome, String> {
     if let Some(name) = name.strip_prefix("keyStore.") {
         return set_store(&mut config.key_store, name, value);
     }
@@ -64,30 +64,30 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Pro
         "context.supplier.class" if !value.is_empty() => return Err(NO_SUPPLIER.to_owned()),
         "authProvider" if !matches!(value, "" | "x509") => return Err(ONLY_X509_PROVIDER.to_owned()),
         "crl" | "ocsp" | "context.supplier.class" | "authProvider" => {}
-        "allowReverseDnsLookup" => return boolean(value).map(|_| PropertyOutcome::Ignored(REVERSE_DNS_IGNORED)),
-        "handshakeDetectionTimeoutMillis" => return Ok(PropertyOutcome::Ignored(DETECTION_TIMEOUT_IGNORED)),
-        "sslProvider" => return Ok(PropertyOutcome::Ignored(SSL_PROVIDER_IGNORED)),
-        _ => return Ok(PropertyOutcome::Unknown),
+        "allowReverseDnsLookup" => return boolean(value).map(|_| TlsPropertyOutcome::Ignored(REVERSE_DNS_IGNORED)),
+        "handshakeDetectionTimeoutMillis" => return Ok(TlsPropertyOutcome::Ignored(DETECTION_TIMEOUT_IGNORED)),
+        "sslProvider" => return Ok(TlsPropertyOutcome::Ignored(SSL_PROVIDER_IGNORED)),
+        _ => return Ok(TlsPropertyOutcome::Unknown),
     }
-    Ok(PropertyOutcome::Applied)
+    Ok(TlsPropertyOutcome::Applied)
 }
 
-fn set_store(store: &mut Option<CertificateStore>, name: &str, value: &str) -> Result<PropertyOutcome, String> {
+fn set_store(store: &mut Option<CertificateStore>, name: &str, value: &str) -> Result<TlsPropertyOutcome, String> {
     let store = store.get_or_insert_default();
     match name {
         "location" if value.to_ascii_lowercase().ends_with(".bcfks") => {
             return Err(format!("a file of the type {NO_BCFKS}"));
         }
-        "location" => store.location = StoreLocation::File(value.into()),
+        "location" => store.location = CertificateStoreSource::File(value.into()),
         "keyLocation" => store.key_file = Some(value.into()),
         "password" => store.password = value.to_owned().into(),
         "passwordPath" => store.password_file = Some(value.into()).filter(|_| !value.is_empty()),
         // The type is only validated; the format is detected from the file's contents.
         "type" if ["", "PEM", "PKCS12", "JKS"].iter().any(|known| known.eq_ignore_ascii_case(value)) => {}
         "type" => return Err(NO_BCFKS.to_owned()),
-        _ => return Ok(PropertyOutcome::Unknown),
+        _ => return Ok(TlsPropertyOutcome::Unknown),
     }
-    Ok(PropertyOutcome::Applied)
+    Ok(TlsPropertyOutcome::Applied)
 }
 
 /// Parses a list of TLS versions. Obsolete versions are dropped, provided that a supported one remains.
@@ -157,11 +157,11 @@ impl TlsConfig {
                 )
             })?;
             match outcome {
-                PropertyOutcome::Applied => {}
-                PropertyOutcome::Ignored(reason) => {
+                TlsPropertyOutcome::Applied => {}
+                TlsPropertyOutcome::Ignored(reason) => {
                     tracing::info!(file = %file.display(), key = %property.key, reason, "ignoring TLS property");
                 }
-                PropertyOutcome::Unknown => {
+                TlsPropertyOutcome::Unknown => {
                     tracing::warn!(file = %file.display(), key = %property.key, "ignoring unknown TLS property");
                 }
             }
@@ -178,7 +178,7 @@ mod tests {
     fn read(pairs: &[(&str, &str)]) -> TlsConfig {
         let mut config = TlsConfig::default();
         for (name, value) in pairs {
-            assert_eq!(set(&mut config, name, value), Ok(PropertyOutcome::Applied), "{name}={value}");
+            assert_eq!(set(&mut config, name, value), Ok(TlsPropertyOutcome::Applied), "{name}={value}");
         }
         config
     }
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn each_property_sets_its_own_field() {
         let key_store = CertificateStore {
-            location: StoreLocation::File("/k.p12".into()),
+            location: CertificateStoreSource::File("/k.p12".into()),
             key_file: Some("/k.key".into()),
             password: "pw".into(),
             password_file: Some("/pw".into()),
@@ -245,6 +245,6 @@ mod tests {
             let refused = set(&mut TlsConfig::default(), name, value).unwrap_err();
             assert!(refused.contains(expected), "{name}={value}: {refused}");
         }
-        assert_eq!(set(&mut TlsConfig::default(), "keystore.location", "/k"), Ok(PropertyOutcome::Unknown));
+        assert_eq!(set(&mut TlsConfig::default(), "keystore.location", "/k"), Ok(TlsPropertyOutcome::Unknown));
     }
 }

@@ -44,10 +44,10 @@ mod trust;
 mod verifier;
 
 pub use error::TlsError;
-pub use settings::{CertificateStore, ClientAuth, StoreLocation, TlsConfig, TlsVersion};
+pub use settings::{CertificateStore, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 
 #[cfg(feature = "tls")]
-pub(crate) use expiry::{CertificateExpiry, ExpiryTracker};
+pub(crate) use expiry::{CertificateExpiry, CertificateExpiryTracker};
 #[cfg(feature = "tls")]
 pub use failure::TlsFailure;
 #[cfg(feature = "tls")]

@@ -18,13 +18,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A function from [`build`] that creates a rustls configuration from the settings.
 pub(super) type BuildFn<T> = fn(&TlsConfig) -> Result<T, TlsError>;
 
-pub(super) struct ReloadingConfig<T> {
+pub(super) struct ReloadingTlsConfig<T> {
     config: TlsConfig,
     build_fn: BuildFn<T>,
-    state: Mutex<ReloadState<T>>,
+    state: Mutex<TlsReloadState<T>>,
 }
 
-struct ReloadState<T> {
+struct TlsReloadState<T> {
     built: Arc<T>,
     file_stamps: Vec<FileStamp>,
     last_check: Instant,
@@ -36,18 +36,18 @@ struct ReloadState<T> {
 /// retargeted symlink, which is how Kubernetes updates a secret.
 pub(super) type FileStamp = Option<(u64, u64, Option<SystemTime>)>;
 
-impl<T: Send + Sync + 'static> ReloadingConfig<T> {
+impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     /// Builds the initial configuration. Blocks on file I/O.
     pub(super) fn new(config: &TlsConfig, build_fn: BuildFn<T>) -> Result<Arc<Self>, TlsError> {
         // Take the stamps before reading, so that a concurrent write is detected as a change later.
         let file_stamps = stamps(config);
-        let state = ReloadState {
+        let state = TlsReloadState {
             built: Arc::new(build_fn(config)?),
             file_stamps,
             last_check: Instant::now(),
             last_error: None,
         };
-        Ok(Arc::new(ReloadingConfig { config: config.clone(), build_fn, state: Mutex::new(state) }))
+        Ok(Arc::new(ReloadingTlsConfig { config: config.clone(), build_fn, state: Mutex::new(state) }))
     }
 
     /// Returns the current configuration. If a check is due, this caller performs it and waits; concurrent callers get
@@ -97,7 +97,7 @@ impl<T: Send + Sync + 'static> ReloadingConfig<T> {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, ReloadState<T>> {
+    fn state(&self) -> MutexGuard<'_, TlsReloadState<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

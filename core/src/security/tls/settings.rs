@@ -103,7 +103,7 @@ impl TlsConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateStore {
     /// `location`: the source of the store's contents.
-    pub location: StoreLocation,
+    pub location: CertificateStoreSource,
     /// `keyLocation`: a separate PEM file with the private key.
     pub key_file: Option<PathBuf>,
     /// `password`: the password of the store. Empty means none.
@@ -114,28 +114,28 @@ pub struct CertificateStore {
 
 /// The source of a [`CertificateStore`]'s contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreLocation {
+pub enum CertificateStoreSource {
     /// A PEM, PKCS#12 or JKS file. The format is detected from the contents.
     File(PathBuf),
     /// PEM text in memory.
     Pem(Secret),
 }
 
-impl Default for StoreLocation {
+impl Default for CertificateStoreSource {
     fn default() -> Self {
-        StoreLocation::File(PathBuf::new())
+        CertificateStoreSource::File(PathBuf::new())
     }
 }
 
 impl CertificateStore {
     /// Creates a store that is read from a file, without a password.
     pub fn file(location: impl Into<PathBuf>) -> Self {
-        CertificateStore { location: StoreLocation::File(location.into()), ..CertificateStore::default() }
+        CertificateStore { location: CertificateStoreSource::File(location.into()), ..CertificateStore::default() }
     }
 
     /// Creates a store from PEM text in memory.
     pub fn pem(text: impl Into<Secret>) -> Self {
-        CertificateStore { location: StoreLocation::Pem(text.into()), ..CertificateStore::default() }
+        CertificateStore { location: CertificateStoreSource::Pem(text.into()), ..CertificateStore::default() }
     }
 
     /// Sets the store's password.
@@ -147,15 +147,15 @@ impl CertificateStore {
     /// Returns whether a location is set, as opposed to the default empty path.
     #[cfg(feature = "tls")]
     pub(super) fn has_location(&self) -> bool {
-        !matches!(&self.location, StoreLocation::File(file) if file.as_os_str().is_empty())
+        !matches!(&self.location, CertificateStoreSource::File(file) if file.as_os_str().is_empty())
     }
 }
 
 impl fmt::Display for CertificateStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.location {
-            StoreLocation::File(file) => file.display().fmt(f),
-            StoreLocation::Pem(_) => f.write_str("the in-memory PEM"),
+            CertificateStoreSource::File(file) => file.display().fmt(f),
+            CertificateStoreSource::Pem(_) => f.write_str("the in-memory PEM"),
         }
     }
 }

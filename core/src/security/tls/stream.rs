@@ -14,7 +14,7 @@ use super::build;
 use super::certificate::{CertificateNames, ParsedCertificate};
 use super::error::TlsError;
 use super::failure::TlsFailure;
-use super::reload::ReloadingConfig;
+use super::reload::ReloadingTlsConfig;
 use super::settings::TlsConfig;
 use super::socket::TlsSocket;
 
@@ -29,12 +29,12 @@ const MAX_DNS_LOOKUPS: usize = 16;
 
 /// Performs the server handshake on accepted connections, and reloads its certificates when they change.
 #[derive(Clone)]
-pub(crate) struct ReloadingAcceptor(Arc<ReloadingConfig<rustls::ServerConfig>>);
+pub(crate) struct ReloadingAcceptor(Arc<ReloadingTlsConfig<rustls::ServerConfig>>);
 
 impl ReloadingAcceptor {
     /// Creates an acceptor. Blocks while it reads the certificates.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingConfig::new(&config.for_accepting(), build::server).map(ReloadingAcceptor)
+        ReloadingTlsConfig::new(&config.for_accepting(), build::server).map(ReloadingAcceptor)
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream> {
@@ -51,12 +51,12 @@ impl ReloadingAcceptor {
 
 /// Performs the client handshake on outgoing connections, and reloads its certificates when they change.
 #[derive(Clone)]
-pub struct ReloadingConnector(Arc<ReloadingConfig<rustls::ClientConfig>>);
+pub struct ReloadingConnector(Arc<ReloadingTlsConfig<rustls::ClientConfig>>);
 
 impl ReloadingConnector {
     /// Creates a connector. Blocks while it reads the certificates.
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingConfig::new(&config.for_connecting(), build::client).map(ReloadingConnector)
+        ReloadingTlsConfig::new(&config.for_connecting(), build::client).map(ReloadingConnector)
     }
 
     /// Performs the client handshake. `host` is the name or address that `stream` is connected to.

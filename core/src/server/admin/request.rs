@@ -13,7 +13,7 @@ use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 
 use crate::server::capacity::slots::ConnectionSlot;
-use crate::server::{PauseGuard, ServerContext};
+use crate::server::{EventLoopPauseGuard, ServerContext};
 use crate::wire::Id;
 
 /// The client of an HTTP connection.
@@ -23,7 +23,7 @@ pub(super) struct HttpPeer {
     /// Identities from the client's certificate.
     pub(super) ids: Vec<Id>,
     /// Set by `restore` to keep the event loop paused until this connection closes.
-    pub(super) pause_guard: OnceLock<PauseGuard>,
+    pub(super) pause_guard: OnceLock<EventLoopPauseGuard>,
     /// The connection is evictable until the super user has authenticated on it.
     pub(super) slot: ConnectionSlot,
 }

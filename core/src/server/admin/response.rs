@@ -10,10 +10,14 @@ use hyper::body::{Frame, SizeHint};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use tokio::sync::mpsc;
 
-pub(super) type HttpResponse = hyper::Response<ResponseBody>;
+pub(super) type HttpResponse = hyper::Response<HttpResponseBody>;
 
 /// Builds a response with caching and content-type sniffing disabled.
-pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<ResponseBody>) -> HttpResponse {
+pub(super) fn response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<HttpResponseBody>,
+) -> HttpResponse {
     let mut response = HttpResponse::new(body.into());
     *response.status_mut() = status;
     for (name, value) in
@@ -24,7 +28,7 @@ pub(super) fn response(status: StatusCode, content_type: &'static str, body: imp
     response
 }
 
-pub(super) fn text(status: StatusCode, body: impl Into<ResponseBody>) -> HttpResponse {
+pub(super) fn text(status: StatusCode, body: impl Into<HttpResponseBody>) -> HttpResponse {
     response(status, "text/plain; charset=utf-8", body)
 }
 
@@ -34,44 +38,44 @@ pub(super) fn method_not_allowed(allow: &'static str) -> HttpResponse {
     response
 }
 
-pub(super) enum ResponseBody {
+pub(super) enum HttpResponseBody {
     Full(Bytes),
     Stream(mpsc::Receiver<io::Result<Bytes>>),
 }
 
-impl ResponseBody {
+impl HttpResponseBody {
     /// Creates a streamed body that ends when the sender is dropped.
     ///
     /// Sending waits for the client (backpressure) and fails once the client has disconnected. Sending an error aborts
     /// the connection.
     pub(super) fn stream() -> (mpsc::Sender<io::Result<Bytes>>, Self) {
         let (sender, chunks) = mpsc::channel(2);
-        (sender, ResponseBody::Stream(chunks))
+        (sender, HttpResponseBody::Stream(chunks))
     }
 }
 
-impl<T: Into<Bytes>> From<T> for ResponseBody {
+impl<T: Into<Bytes>> From<T> for HttpResponseBody {
     fn from(bytes: T) -> Self {
-        ResponseBody::Full(bytes.into())
+        HttpResponseBody::Full(bytes.into())
     }
 }
 
-impl hyper::body::Body for ResponseBody {
+impl hyper::body::Body for HttpResponseBody {
     type Data = Bytes;
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
-            ResponseBody::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
-            ResponseBody::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            ResponseBody::Stream(chunks) => chunks.poll_recv(context).map_ok(Frame::data),
+            HttpResponseBody::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
+            HttpResponseBody::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            HttpResponseBody::Stream(chunks) => chunks.poll_recv(context).map_ok(Frame::data),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            ResponseBody::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            ResponseBody::Stream(_) => SizeHint::default(),
+            HttpResponseBody::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            HttpResponseBody::Stream(_) => SizeHint::default(),
         }
     }
 }

@@ -30,14 +30,14 @@ pub(crate) struct ConnectionSlots {
     /// One permit per open socket. An evicted connection holds its permit until it has closed.
     free: Arc<Semaphore>,
     max_kept: usize,
-    table: Mutex<SlotTable>,
+    table: Mutex<ConnectionSlotTable>,
 }
 
 /// The evictable connections of one source by id, and thus oldest first, each with its address and eviction signal.
 type SourceConnections = BTreeMap<u64, (IpAddr, CancellationToken)>;
 
 #[derive(Debug, Default)]
-struct SlotTable {
+struct ConnectionSlotTable {
     next_id: u64,
     /// Ids of the connections that are no longer evictable.
     kept: BTreeSet<u64>,
@@ -102,12 +102,12 @@ impl ConnectionSlots {
         true
     }
 
-    fn lock(&self) -> MutexGuard<'_, SlotTable> {
+    fn lock(&self) -> MutexGuard<'_, ConnectionSlotTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl SlotTable {
+impl ConnectionSlotTable {
     fn take_oldest(&mut self, address: Option<IpAddr>) -> Option<(IpAddr, CancellationToken)> {
         let source = address.or_else(|| self.ranking.first().map(|(_, _, source)| *source))?;
         self.update(source, |connections| {

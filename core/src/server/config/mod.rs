@@ -29,11 +29,11 @@ pub(crate) use server::ServerConfig;
 
 pub use admin::{AdminConfig, ConsoleConfig};
 pub use audit::{AuditConfig, AuditFormat};
-pub use proxies::ProxyAddresses;
+pub use proxies::KnownProxiesConfig;
 pub use quorum_auth::{QuorumAuthConfig, QuorumAuthMechanism};
-pub use throttle::{SessionThrottleConfig, ThrottleConfig};
+pub use throttle::{NewSessionThrottleConfig, ThrottleConfig};
 pub use tls::{CertificateIdField, ServerTlsConfig};
-pub use tracking::TrackingConfig;
+pub use tracking::ActivityTrackingConfig;
 
 /// The client port used by the development server and all examples.
 #[doc(hidden)]

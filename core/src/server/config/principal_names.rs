@@ -23,7 +23,7 @@ pub struct AuthToLocal(Vec<AuthToLocalRule>);
 /// An error from parsing `auth_to_local` rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("rules of the forms DEFAULT and RULE:[parts:format](pattern)s/pattern/replacement/g")]
-pub struct ParseRuleError;
+pub struct ParseAuthToLocalError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum AuthToLocalRule {
@@ -76,12 +76,12 @@ impl Default for AuthToLocal {
 }
 
 impl FromStr for AuthToLocal {
-    type Err = ParseRuleError;
+    type Err = ParseAuthToLocalError;
 
-    fn from_str(text: &str) -> Result<Self, ParseRuleError> {
+    fn from_str(text: &str) -> Result<Self, ParseAuthToLocalError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
-            rules.push(AuthToLocalRule::take(&mut rest).ok_or(ParseRuleError)?);
+            rules.push(AuthToLocalRule::take(&mut rest).ok_or(ParseAuthToLocalError)?);
             rest = rest.trim_start();
         }
         Ok(AuthToLocal(rules))
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn principals_are_shortened_only_by_a_matching_rule() -> Result<(), ParseRuleError> {
+    fn principals_are_shortened_only_by_a_matching_rule() -> Result<(), ParseAuthToLocalError> {
         let rules = "RULE:[1:$1@$0](.*@FRIEND)s/@.*// RULE:[2:$1;$2](.*;admin)s/(.*);.*/$1_root/\n\
             RULE:[1:$1](a-.*)s/-/_/g DEFAULT";
         let names = PrincipalMapping { rules: rules.parse()?, remove_host: true, remove_realm: true };
@@ -177,7 +177,7 @@ mod tests {
             assert_eq!(PrincipalMapping::default().id(principal, Some("HERE")), principal);
         }
         for bad in ["RULE", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b", "DEFAULTS"] {
-            assert_eq!(bad.parse::<AuthToLocal>(), Err(ParseRuleError), "{bad}");
+            assert_eq!(bad.parse::<AuthToLocal>(), Err(ParseAuthToLocalError), "{bad}");
         }
         Ok(())
     }

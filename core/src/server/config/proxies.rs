@@ -5,20 +5,20 @@ use std::net::IpAddr;
 /// `proxyAddresses`: each connection from one of these addresses has its own watch budget, instead of sharing the
 /// budget of its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProxyAddresses {
+pub struct KnownProxiesConfig {
     /// Whether connections from this host count as proxied, which covers a sidecar proxy. On by default.
     pub local: bool,
     /// The addresses of further proxies.
     pub listed: Vec<IpAddr>,
 }
 
-impl Default for ProxyAddresses {
+impl Default for KnownProxiesConfig {
     fn default() -> Self {
-        ProxyAddresses { local: true, listed: Vec::new() }
+        KnownProxiesConfig { local: true, listed: Vec::new() }
     }
 }
 
-impl ProxyAddresses {
+impl KnownProxiesConfig {
     /// Returns whether a connection from `remote` to this server's address `own` comes from a proxy.
     pub(crate) fn contains(&self, remote: IpAddr, own: Option<IpAddr>) -> bool {
         (self.local && (remote.is_loopback() || own == Some(remote))) || self.listed.contains(&remote)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-pub use super::principal_names::{AuthToLocal, ParseRuleError, PrincipalMapping};
+pub use super::principal_names::{AuthToLocal, ParseAuthToLocalError, PrincipalMapping};
 use crate::security::sasl::{KerberosConfig, SaslUsers};
 
 /// SASL settings for client authentication.

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::sasl::SaslConfig;
 use super::{
-    AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
-    FourLetterWhitelist, ProxyAddresses, PurgeInterval, QuorumConfig, ServerTlsConfig, ThrottleConfig, TrackingConfig,
+    ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning,
+    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumConfig, ServerTlsConfig,
+    ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
@@ -45,7 +46,7 @@ pub struct ServerConfig {
     /// `clientWatchLimitInKb`, in KiB: memory limit for all watches from one client address. `None` means unlimited.
     pub client_watch_limit_kb: Option<u64>,
     /// `proxyAddresses`: the addresses for which `client_watch_limit_kb` applies to each connection.
-    pub proxy_addresses: ProxyAddresses,
+    pub proxy_addresses: KnownProxiesConfig,
     /// `clientTcpKeepAlive`: enable TCP keepalive on client connections, with the operating system's intervals.
     pub client_tcp_keep_alive: bool,
     /// `enableEagerACLCheck`: reject a write that the local tree's ACLs forbid, without sending it to the leader.
@@ -120,7 +121,7 @@ pub struct ServerConfig {
     /// `audit.*`: audit log settings.
     pub audit: AuditConfig,
     /// `tracking.*`: tracking of heavy clients, hot paths and slow requests.
-    pub tracking: TrackingConfig,
+    pub tracking: ActivityTrackingConfig,
     /// `closeSessionTxn.enabled`: list the deleted ephemeral znodes in each close-session transaction.
     pub close_session_txn_enabled: bool,
     /// `serializeLastProcessedZxid.enabled`: append the last zxid to snapshots. ZooKeeper before 3.9 does not expect
@@ -183,7 +184,7 @@ impl Default for ServerConfig {
             max_client_cnxns: 60,
             max_cnxns: 0,
             client_watch_limit_kb: Some(128 << 10),
-            proxy_addresses: ProxyAddresses::default(),
+            proxy_addresses: KnownProxiesConfig::default(),
             client_tcp_keep_alive: false,
             eager_acl_check: false,
             global_outstanding_limit: 1000,
@@ -214,7 +215,7 @@ impl Default for ServerConfig {
             bind_session_identity: true,
             zookeeper_session_passwords: false,
             audit: AuditConfig::default(),
-            tracking: TrackingConfig::default(),
+            tracking: ActivityTrackingConfig::default(),
             close_session_txn_enabled: true,
             serialize_last_zxid: false,
             extended_types_enabled: false,

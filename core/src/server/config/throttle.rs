@@ -19,7 +19,7 @@ pub struct ThrottleConfig {
     /// `throttleHeavyClients`: slow down clients with many or huge requests while lighter clients write.
     pub heavy_clients: bool,
     /// `connection_throttle_*`: the rate limit for new sessions.
-    pub new_sessions: SessionThrottleConfig,
+    pub new_sessions: NewSessionThrottleConfig,
 }
 
 impl Default for ThrottleConfig {
@@ -32,14 +32,14 @@ impl Default for ThrottleConfig {
             large_threshold: None,
             large_max_bytes: 100 << 20,
             heavy_clients: true,
-            new_sessions: SessionThrottleConfig::default(),
+            new_sessions: NewSessionThrottleConfig::default(),
         }
     }
 }
 
 /// Settings for the token bucket that rate limits new sessions. All keys have the prefix `connection_throttle_`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SessionThrottleConfig {
+pub struct NewSessionThrottleConfig {
     /// `tokens`: the bucket's capacity. `None` disables the rate limit.
     pub tokens: Option<u32>,
     /// `fill_time`, in milliseconds: the refill interval.
@@ -65,9 +65,9 @@ pub struct SessionThrottleConfig {
     pub renew_session_weight: u32,
 }
 
-impl Default for SessionThrottleConfig {
+impl Default for NewSessionThrottleConfig {
     fn default() -> Self {
-        SessionThrottleConfig {
+        NewSessionThrottleConfig {
             tokens: None,
             fill_time_ms: 1,
             fill_count: 1,

@@ -2,7 +2,7 @@
 
 /// Settings for tracking (`tracking.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrackingConfig {
+pub struct ActivityTrackingConfig {
     /// `tracking.enabled`: whether to track heavy clients, hot paths, slow requests and the lag of learners, and to
     /// count requests by operation and namespace.
     pub enabled: bool,
@@ -14,8 +14,8 @@ pub struct TrackingConfig {
     pub name_all_namespaces: bool,
 }
 
-impl Default for TrackingConfig {
+impl Default for ActivityTrackingConfig {
     fn default() -> Self {
-        TrackingConfig { enabled: true, slow_request_ms: 100, name_all_namespaces: false }
+        ActivityTrackingConfig { enabled: true, slow_request_ms: 100, name_all_namespaces: false }
     }
 }

@@ -21,7 +21,7 @@ const REFUSAL_EXPLANATION: &str = "this member refuses the leader, whose history
 
 /// What a member without a leader knows about possible data loss. All fields are empty while the member serves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DamageStatus {
+pub(crate) struct DataLossStatus {
     /// Whether this member may have lost data.
     pub(crate) is_history_lost: bool,
     /// The explanation for the operator, or `None` if no member is known to have lost data or to refuse a leader.
@@ -30,19 +30,19 @@ pub(crate) struct DamageStatus {
     pub(crate) members: Option<EnsembleConfig>,
 }
 
-/// Publishes the [`DamageStatus`] from the event loop.
-pub(crate) struct DamageReporter {
+/// Publishes the [`DataLossStatus`] from the event loop.
+pub(crate) struct DataLossReporter {
     /// Why this member last lost its history.
     pub(crate) reason: String,
-    status: watch::Sender<DamageStatus>,
+    status: watch::Sender<DataLossStatus>,
     is_serving: bool,
 }
 
-impl DamageReporter {
+impl DataLossReporter {
     /// Creates a reporter for a member that recovered with the given loss, if any.
-    pub(crate) fn new(loss: Option<String>) -> (Self, watch::Receiver<DamageStatus>) {
-        let (status, receiver) = watch::channel(DamageStatus::default());
-        (DamageReporter { reason: loss.unwrap_or_default(), status, is_serving: false }, receiver)
+    pub(crate) fn new(loss: Option<String>) -> (Self, watch::Receiver<DataLossStatus>) {
+        let (status, receiver) = watch::channel(DataLossStatus::default());
+        (DataLossReporter { reason: loss.unwrap_or_default(), status, is_serving: false }, receiver)
     }
 
     /// Updates the status after an iteration of the event loop.
@@ -51,11 +51,11 @@ impl DamageReporter {
         if !self.is_serving {
             self.status.send_replace(self.describe(peer));
         } else if !was_serving {
-            self.status.send_replace(DamageStatus::default());
+            self.status.send_replace(DataLossStatus::default());
         }
     }
 
-    fn describe(&self, peer: &ZabPeer) -> DamageStatus {
+    fn describe(&self, peer: &ZabPeer) -> DataLossStatus {
         let is_history_lost = !peer.epochs().has_history();
         let own = is_history_lost.then(|| {
             format!("this member may have lost data, and waits for a snapshot from a leader: {}", self.reason)
@@ -64,7 +64,7 @@ impl DamageReporter {
         let parts: Vec<String> =
             [own, refusal, peer.missing_votes().map(|votes| votes.to_string())].into_iter().flatten().collect();
         let explanation = (!parts.is_empty()).then(|| parts.join(". "));
-        DamageStatus { is_history_lost, explanation, members: Some(peer.members().clone()) }
+        DataLossStatus { is_history_lost, explanation, members: Some(peer.members().clone()) }
     }
 }
 

@@ -25,14 +25,14 @@ use super::mailbox::LoopEventSender;
 use super::telemetry::audit::AuditLog;
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::ServerMetrics;
-use crate::executor::{TaskClass, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, TaskSpawner};
 use crate::replica::SharedReplicaState;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::{CONFIG_PATH, DataTree};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::ZabRole;
 use registry::ConnectionRegistry;
-use throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
+use throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
 
 /// State shared by all tasks of a server.
 pub(crate) struct ServerContext {
@@ -52,7 +52,7 @@ pub(crate) struct ServerContext {
     pub(super) outstanding: Arc<AtomicUsize>,
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,
-    pub(super) new_sessions: SessionThrottle,
+    pub(super) new_sessions: NewSessionThrottle,
     pub(super) actions: actions::OperatorActionState,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,
@@ -69,7 +69,7 @@ pub(crate) struct ServerContext {
     pub(super) snapshotter: Arc<Snapshotter>,
     /// Whether a restored backup is staged on disk to replace the state at the next start.
     pub(super) restored: AtomicBool,
-    pub(super) damage: watch::Receiver<damage::DamageStatus>,
+    pub(super) damage: watch::Receiver<damage::DataLossStatus>,
     /// Whether the server stops in order to recover again: its files are damaged, the operator has accepted a loss, or
     /// its disk is full of transactions that are not applied yet.
     pub(super) restart_requested: Arc<AtomicBool>,
@@ -78,7 +78,7 @@ pub(crate) struct ServerContext {
 impl ServerContext {
     /// Spawns a task that serves clients.
     pub(super) fn spawn_client(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.executor.spawn(TaskClass::Client, self.tasks.track_future(task));
+        self.executor.spawn(ExecutorTaskClass::Client, self.tasks.track_future(task));
     }
 
     /// Returns the current membership from `/zookeeper/config`, falling back to the static configuration.

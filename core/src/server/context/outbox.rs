@@ -10,10 +10,10 @@ use std::task::{Context, Poll, Waker};
 
 /// A single-consumer queue in which pushing and waking the consumer are separate steps.
 #[derive(Debug)]
-pub(crate) struct Outbox<T>(Mutex<OutboxState<T>>);
+pub(crate) struct ConnectionOutbox<T>(Mutex<ConnectionOutboxState<T>>);
 
 #[derive(Debug)]
-struct OutboxState<T> {
+struct ConnectionOutboxState<T> {
     /// The head of the queue, stored inline so that the common single-message case does not allocate.
     first: Option<T>,
     others: VecDeque<T>,
@@ -21,12 +21,17 @@ struct OutboxState<T> {
     is_closed: bool,
 }
 
-impl<T> Outbox<T> {
+impl<T> ConnectionOutbox<T> {
     pub(crate) fn new() -> Self {
-        Outbox(Mutex::new(OutboxState { first: None, others: VecDeque::new(), task: None, is_closed: false }))
+        ConnectionOutbox(Mutex::new(ConnectionOutboxState {
+            first: None,
+            others: VecDeque::new(),
+            task: None,
+            is_closed: false,
+        }))
     }
 
-    /// Appends a message without waking the consumer. Call [`Outbox::wake`] afterwards.
+    /// Appends a message without waking the consumer. Call [`ConnectionOutbox::wake`] afterwards.
     pub(crate) fn push(&self, message: T) {
         let mut state = self.lock();
         match state.first {
@@ -83,7 +88,7 @@ impl<T> Outbox<T> {
         poll_fn(|context| self.poll(context, |state| state.is_closed))
     }
 
-    fn poll(&self, context: &Context<'_>, is_ready: impl FnOnce(&OutboxState<T>) -> bool) -> Poll<()> {
+    fn poll(&self, context: &Context<'_>, is_ready: impl FnOnce(&ConnectionOutboxState<T>) -> bool) -> Poll<()> {
         let mut state = self.lock();
         if is_ready(&state) {
             return Poll::Ready(());
@@ -94,7 +99,7 @@ impl<T> Outbox<T> {
         Poll::Pending
     }
 
-    fn lock(&self) -> MutexGuard<'_, OutboxState<T>> {
+    fn lock(&self) -> MutexGuard<'_, ConnectionOutboxState<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -122,7 +127,7 @@ mod tests {
 
     #[test]
     fn messages_arrive_in_order_after_wake() {
-        let outbox = Outbox::new();
+        let outbox = ConnectionOutbox::new();
         let mut next = pin!(outbox.next());
         let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
         assert_eq!(next.as_mut().poll(&mut Context::from_waker(&Arc::clone(&woken).into())), Poll::Pending);
@@ -137,7 +142,7 @@ mod tests {
 
     #[test]
     fn close_wakes_the_task_and_keeps_queued_messages() {
-        let outbox = Outbox::new();
+        let outbox = ConnectionOutbox::new();
         outbox.push(1);
         let mut closed = pin!(outbox.closed());
         let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
@@ -149,7 +154,7 @@ mod tests {
 
     #[test]
     fn drained_queue_releases_its_memory() {
-        let outbox = Outbox::new();
+        let outbox = ConnectionOutbox::new();
         (0..10_000).for_each(|message| outbox.push(message));
         while outbox.pop().is_some() {}
         assert_eq!(outbox.lock().others.capacity(), 0);
@@ -157,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_wake_before_the_wait_is_not_lost() {
-        let outbox = Outbox::new();
+        let outbox = ConnectionOutbox::new();
         outbox.wake();
         let mut next = pin!(outbox.next());
         assert_eq!(poll(next.as_mut()), Poll::Pending);

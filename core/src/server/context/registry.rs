@@ -10,11 +10,11 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::connection_stats::ConnectionStats;
-use super::outbox::Outbox;
+use super::outbox::ConnectionOutbox;
 use super::socket::ClientSocket;
 use super::throttle::{ExpensiveReadGate, MemoryBudget};
 use crate::replica::session_identity::is_identity_record;
-use crate::replica::{ConnId, EventSink};
+use crate::replica::{ClientEventSink, ConnId};
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::failed_logins::FailedLogins;
@@ -85,7 +85,7 @@ pub(crate) struct ConnectionHandle {
     queued: AtomicUsize,
     queued_bytes: AtomicUsize,
     total_queued: Arc<MemoryBudget>,
-    outbox: Outbox<OutgoingMessage>,
+    outbox: ConnectionOutbox<OutgoingMessage>,
     /// Whether a message was dropped because the queue was full. Nothing may be sent after the gap, or the client would
     /// wrongly assume that it is up to date.
     pub(crate) has_gap: AtomicBool,
@@ -135,7 +135,7 @@ impl ConnectionHandle {
             queued: AtomicUsize::new(0),
             queued_bytes: AtomicUsize::new(0),
             total_queued: Arc::clone(&registry.queued),
-            outbox: Outbox::new(),
+            outbox: ConnectionOutbox::new(),
             has_gap: AtomicBool::new(false),
             needs_wakeup: AtomicBool::new(false),
             is_active: AtomicBool::new(false),
@@ -421,7 +421,7 @@ impl ConnectionRegistry {
 /// ZooKeeper's audit operation name for deleting an ephemeral znode at the end of its session.
 const END_OF_SESSION: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
 
-/// The `EventSink` that routes the replica's replies and watch events to the registered connections.
+/// The `ClientEventSink` that routes the replica's replies and watch events to the registered connections.
 #[derive(Debug)]
 pub(crate) struct ConnectionEventSink {
     audit: AuditLog,
@@ -442,7 +442,7 @@ impl ConnectionEventSink {
     }
 }
 
-impl EventSink for ConnectionEventSink {
+impl ClientEventSink for ConnectionEventSink {
     fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
         self.metrics.watchers_notified.add(kind, connections.len());
         let world_readable = auth::permits(&self.auth, acl, &[], Perms::READ);

@@ -27,7 +27,7 @@ impl DiskDispatcher {
 
     /// Runs the log task until the event loop or the disk thread exits.
     pub(crate) async fn run_log_task(self, executor: TaskSpawner) {
-        let _close = CloseOnDrop(&self.queue);
+        let _close = DiskQueueCloseGuard(&self.queue);
         while self.queue.pushed().await {
             let is_done = !executor.is_busy()
                 && self.worker.try_lock().is_ok_and(|mut worker| worker.as_mut().is_some_and(DiskWorker::log_inline));
@@ -44,7 +44,7 @@ impl DiskDispatcher {
     /// # Errors
     /// Returns the first write or fsync error.
     pub(crate) fn run_thread(self) -> Result<(), Error> {
-        let _close = CloseOnDrop(&self.queue);
+        let _close = DiskQueueCloseGuard(&self.queue);
         let mut keeps_tasks = false;
         loop {
             let is_open = self.queue.wait_for_tasks(keeps_tasks, RECORD_INTERVAL);
@@ -61,9 +61,9 @@ impl DiskDispatcher {
 }
 
 /// Closes the queue when one of its consumers exits or panics.
-struct CloseOnDrop<'a>(&'a DiskQueue);
+struct DiskQueueCloseGuard<'a>(&'a DiskQueue);
 
-impl Drop for CloseOnDrop<'_> {
+impl Drop for DiskQueueCloseGuard<'_> {
     fn drop(&mut self) {
         self.0.close();
     }

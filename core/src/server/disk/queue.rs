@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::fsync_time::TypicalFsyncTime;
-use crate::server::mailbox::{Checkpoint, LoopStopped};
+use crate::server::mailbox::{LogRollRequest, LoopStopped};
 use crate::state::tree::SnapshotLineage;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
@@ -30,7 +30,7 @@ pub(crate) enum DiskTask {
         reload: bool,
     },
     /// Rolls the log for the scrub thread.
-    Checkpoint(Checkpoint),
+    Checkpoint(LogRollRequest),
 }
 
 /// Transaction log entries, in zxid order.

@@ -14,10 +14,10 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 
 use super::snapshotter::Snapshotter;
-use crate::replica::{SharedReplicaState, TreeStatus};
+use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
+use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::{self, FileDamage, ScrubPacer, ScrubTarget};
 use crate::wire::Zxid;
@@ -140,14 +140,14 @@ impl Scrubber {
         self.wait_until(|| true)?;
         let (done, rolled) = mpsc::channel();
         // If the server is stopping, `done` is dropped.
-        let _ = self.server.events.send(LoopEvent::Checkpoint(Checkpoint { snapshot, done }));
+        let _ = self.server.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot, done }));
         rolled.recv().map_err(|_| RepairError::Interrupted)
     }
 
     /// Waits for `condition`, but only while the tree is fit to replace the files. A serving member's tree contains
     /// only committed transactions, so no later truncation needs the files that are moved aside.
     fn wait_until(&self, condition: impl Fn() -> bool) -> Result<(), RepairError> {
-        while self.is_serving() && self.server.shared.tree_status() == TreeStatus::Exact {
+        while self.is_serving() && self.server.shared.tree_status() == TreeIntegrityStatus::Exact {
             if condition() {
                 return Ok(());
             }

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::purge::PurgeSchedule;
-use crate::replica::{SharedReplicaState, TreeStatus};
+use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::telemetry::metrics::ServerMetrics;
@@ -93,7 +93,7 @@ impl Snapshotter {
 
     /// Like [`Snapshotter::start`], but runs `job` on the snapshot thread.
     pub(super) fn start_job(self: &Arc<Self>, job: impl FnOnce(&Snapshotter) + Send + 'static) {
-        if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() == TreeStatus::Fuzzy {
+        if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
             tracing::info!("skipping snapshot: state reload in progress");
             return;
         }

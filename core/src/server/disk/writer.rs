@@ -14,7 +14,7 @@ use super::queue::{DiskOperation, DiskQueue, DiskTask, LogBatch};
 use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
-use crate::server::mailbox::{Checkpoint, LoopEvent, LoopEventSender};
+use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineage};
@@ -334,7 +334,7 @@ impl DiskWorker {
         Ok(took)
     }
 
-    fn checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), Error> {
+    fn checkpoint(&mut self, checkpoint: &LogRollRequest) -> Result<(), Error> {
         self.store.roll()?;
         if checkpoint.snapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();

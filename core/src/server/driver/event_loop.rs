@@ -13,7 +13,7 @@ use super::group_commit::{GroupCommit, ProposalCounts};
 use super::held_proposals::HeldProposals;
 use super::peers::PeerDriver;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
-use crate::server::context::damage::DamageReporter;
+use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionRegistry, OutgoingMessage};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, LogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
@@ -32,7 +32,7 @@ pub(crate) struct EventLoop {
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) meter: EnsembleMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
-    pub(crate) damage: DamageReporter,
+    pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.
     pub(crate) peers: Option<PeerDriver>,
     /// Publishes this member's current role.

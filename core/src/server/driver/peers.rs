@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::watch;
 
-use crate::replica::{SharedReplicaState, TreeStatus};
+use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
 use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
-use crate::server::quorum::{QuorumTransport, SnapshotSource, SnapshotStore};
+use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
 use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
@@ -24,7 +24,7 @@ use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, DiskWrite, LinkId, ServerId};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct ReconfigTargets {
+pub(crate) struct ReconfigResources {
     pub(crate) id: Option<ServerId>,
     /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
@@ -39,7 +39,7 @@ pub(crate) struct PeerDriver {
     history: LogHistoryReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: ReconfigTargets,
+    own: ReconfigResources,
 }
 
 impl PeerDriver {
@@ -47,7 +47,7 @@ impl PeerDriver {
         quorum: Arc<QuorumTransport>,
         received: Arc<ReceivedSnapshots>,
         (history, snapshot_size_factor): (LogHistoryReaders, f64),
-        own: ReconfigTargets,
+        own: ReconfigResources,
     ) -> Self {
         PeerDriver { quorum, received, history, snapshot_size_factor, own }
     }
@@ -106,8 +106,8 @@ impl PeerDriver {
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
                 let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
                 // If this tree may be wrong, use the log at any size, so that the learner's tree is independent of it.
-                let max_bytes =
-                    max_bytes.map(|max| if shared.tree_status() == TreeStatus::Exact { max } else { u64::MAX });
+                let max_bytes = max_bytes
+                    .map(|max| if shared.tree_status() == TreeIntegrityStatus::Exact { max } else { u64::MAX });
                 self.history.read(link, LogRangeRequest { after, through, max_bytes });
             }
             zab::ZabOutput::Disconnect { link } => {
@@ -260,7 +260,7 @@ impl ReceivedSnapshots {
     }
 }
 
-impl SnapshotStore for ReceivedSnapshots {
+impl ReceivedSnapshotStore for ReceivedSnapshots {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         tracing::info!(link, %zxid, "receiving the leader's snapshot");
         let received = storage::receive_snapshot(&disk(), &self.snapshot_dir, link, zxid, image, &self.options);

@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPorts;
 use super::connection::{
-    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeCheck, catch_up_for_resume, check_resume,
-    take_word,
+    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeDecision, catch_up_for_resume,
+    check_resume, take_word,
 };
 use crate::replica::ConnId;
 use crate::server::ServerContext;
@@ -323,9 +323,9 @@ impl SessionHandshake<'_> {
         }
         let check = check_resume(self.context, &mut request, &handle.ids());
         match check {
-            ResumeCheck::Proceed => {}
-            ResumeCheck::Refuse => return Err(ClosedBy::Server),
-            ResumeCheck::AwaitLogin(response) => {
+            SessionResumeDecision::Proceed => {}
+            SessionResumeDecision::Refuse => return Err(ClosedBy::Server),
+            SessionResumeDecision::AwaitLogin(response) => {
                 self.deferred = Some(request);
                 return self.send_response(&response, since_ms).await;
             }

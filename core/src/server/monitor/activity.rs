@@ -15,7 +15,9 @@ use crate::inspect::activity::{
 };
 use crate::replica::Timestamp;
 use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
-use crate::server::telemetry::metrics::{SampledClient, SlowSample, TrackedOperation, TrafficClass, nth_sample};
+use crate::server::telemetry::metrics::{
+    ActivitySamplingClass, SampledClient, SlowSample, TrackedOperation, nth_sample,
+};
 use crate::server::{ServerContext, ServerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +30,7 @@ const WRITER_SEARCH_INTERVAL_MS: u64 = 3_000;
 /// Updates the report until the server stops. `failed` is cancelled when the event loop or the disk thread ends.
 pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) {
     let mut aggregator = ActivityAggregator::default();
-    aggregator.readings.push_back(CounterReading::take(&context, context.clock.monotonic_ms()));
+    aggregator.readings.push_back(ActivityCounterValues::take(&context, context.clock.monotonic_ms()));
     loop {
         tokio::select! {
             biased;
@@ -45,7 +47,7 @@ pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) 
 struct ActivityAggregator {
     updates: usize,
     /// The counters at the start of the short window, and after each second in it.
-    readings: VecDeque<CounterReading>,
+    readings: VecDeque<ActivityCounterValues>,
     windows: ActivityWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
@@ -60,7 +62,11 @@ impl ActivityAggregator {
         let (tracker, now) = (&context.metrics.activity, context.clock.now());
         let mut samples = tracker.take_samples();
         let elapsed_ms = now.monotonic_ms - self.readings.back().map_or(0, |last| last.at_ms);
-        push_bounded(&mut self.readings, CounterReading::take(context, now.monotonic_ms), SHORT_WINDOW_SECONDS + 1);
+        push_bounded(
+            &mut self.readings,
+            ActivityCounterValues::take(context, now.monotonic_ms),
+            SHORT_WINDOW_SECONDS + 1,
+        );
         let (Some(first), Some(last)) = (self.readings.front(), self.readings.back()) else { return };
         let (load, learners) = (last.load_since(first), last.learners_since(first));
         self.updates += 1;
@@ -114,7 +120,7 @@ impl ActivityAggregator {
 }
 
 /// The cumulative counters and histogram buckets at one time.
-struct CounterReading {
+struct ActivityCounterValues {
     at_ms: u64,
     /// Reads, writes, watch events, bytes received, bytes sent and slow requests.
     counts: [u64; 6],
@@ -124,17 +130,17 @@ struct CounterReading {
     learners: BTreeMap<ServerId, (LearnerLag, Vec<u64>)>,
 }
 
-impl CounterReading {
+impl ActivityCounterValues {
     fn take(context: &ServerContext, at_ms: u64) -> Self {
         let (metrics, tracker) = (&context.metrics, &context.metrics.activity);
         let reads = if tracker.is_enabled() {
-            let reads = TrackedOperation::ALL.iter().filter(|op| op.class() == Some(TrafficClass::Read));
+            let reads = TrackedOperation::ALL.iter().filter(|op| op.class() == Some(ActivitySamplingClass::Read));
             reads.map(|op| tracker.count(*op)).sum()
         } else {
             metrics.read_latency.read().count
         };
         let learners = tracker.timeline.learners(at_ms).into_iter();
-        CounterReading {
+        ActivityCounterValues {
             at_ms,
             counts: [
                 reads,
@@ -151,7 +157,7 @@ impl CounterReading {
         }
     }
 
-    fn load_since(&self, earlier: &CounterReading) -> MemberLoad {
+    fn load_since(&self, earlier: &ActivityCounterValues) -> MemberLoad {
         // `srst` can lower a counter.
         let rate =
             |at: usize| per_second(self.counts[at].saturating_sub(earlier.counts[at]), self.at_ms - earlier.at_ms);
@@ -168,7 +174,7 @@ impl CounterReading {
         }
     }
 
-    fn learners_since(&self, earlier: &CounterReading) -> Vec<LearnerLag> {
+    fn learners_since(&self, earlier: &ActivityCounterValues) -> Vec<LearnerLag> {
         let describe = |(lag, buckets): &(LearnerLag, Vec<u64>)| {
             let before = earlier.learners.get(&lag.id).map_or(&[][..], |(_, buckets)| buckets.as_slice());
             LearnerLag { ack_latency: latency_since(buckets, before, 1.0), ..*lag }
@@ -213,7 +219,7 @@ fn log_slow_request(context: &ServerContext, now: Timestamp, slow: SlowSample) -
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
         (TrackedOperation::Sync, _) => None,
-        (_, Some(TrafficClass::Write)) => {
+        (_, Some(ActivitySamplingClass::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }
         _ => Some(LatencySplit { queue_ms: total_ms, ..LatencySplit::default() }),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::security::tls::{CertificateExpiry, ClientAuth, ExpiryTracker, TlsConfig};
+use crate::security::tls::{CertificateExpiry, CertificateExpiryTracker, ClientAuth, TlsConfig};
 use crate::server::{ServerConfig, ServerContext};
 
 /// Interval between checks for changed files.
@@ -17,12 +17,14 @@ const WARNING_PERIOD_S: i64 = 30 * DAY_S;
 
 /// Checks the certificates until the server stops. Returns at once if no port uses TLS.
 pub(crate) async fn watch_expiry(context: Arc<ServerContext>) {
-    let mut trackers: Vec<ExpiryTracker> = configs_in_use(&context.config).iter().map(ExpiryTracker::new).collect();
+    let mut trackers: Vec<CertificateExpiryTracker> =
+        configs_in_use(&context.config).iter().map(CertificateExpiryTracker::new).collect();
     // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
     let mut logged = Vec::new();
     while !trackers.is_empty() {
         let read = tokio::task::spawn_blocking(move || {
-            let expiries: Vec<CertificateExpiry> = trackers.iter_mut().filter_map(ExpiryTracker::earliest).collect();
+            let expiries: Vec<CertificateExpiry> =
+                trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect();
             (trackers, expiries)
         });
         let Ok((returned, expiries)) = read.await else { return };

@@ -24,7 +24,7 @@ use super::context::registry::ConnectionHandle;
 use super::mailbox::LoopEvent;
 use super::telemetry::metrics::{Histogram, ServerMetrics, SummaryValues, TrackedOperation};
 use super::{ServerContext, VERSION};
-use crate::replica::TreeStatus;
+use crate::replica::TreeIntegrityStatus;
 use crate::zab::{LearnerStats, ZabRole};
 
 /// Returns the `mntr` output, or `None` if the server is stopping.
@@ -267,7 +267,7 @@ pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'sta
         ("disk_full", context.metrics.disk_is_full.load(Ordering::Relaxed).into()),
         ("guessable_sessions", context.shared.guessable_session_count() as u64),
         ("fsync_in_progress_ms", context.metrics.in_log_write.elapsed_ms(context.clock.monotonic_ms())),
-        ("tree_disputed", (context.shared.tree_status() == TreeStatus::Disputed).into()),
+        ("tree_disputed", (context.shared.tree_status() == TreeIntegrityStatus::Disputed).into()),
         ("scrub_unrepaired", context.metrics.scrub.is_damaged.load(Ordering::Relaxed).into()),
     ];
     let expiry_s = context.metrics.certificate_expiry_s.load(Ordering::Relaxed);

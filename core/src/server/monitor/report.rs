@@ -69,7 +69,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
 /// Removes from `report` everything that a caller with the identities `ids` may not see. The report may come from
 /// another member.
 pub(crate) fn restrict(report: &mut MemberReport, context: &ServerContext, tree: &DataTree, ids: &[Id]) {
-    let viewer = ReportViewer::new(context, tree, ids);
+    let viewer = MemberReportPermissions::new(context, tree, ids);
     report.visibility.addresses &= viewer.visibility.addresses;
     report.visibility.sessions &= viewer.visibility.sessions;
     report.visibility.identities &= viewer.visibility.identities;
@@ -86,7 +86,7 @@ pub(crate) fn restrict(report: &mut MemberReport, context: &ServerContext, tree:
 }
 
 /// A caller's permissions on a report.
-struct ReportViewer<'a> {
+struct MemberReportPermissions<'a> {
     context: &'a ServerContext,
     tree: &'a DataTree,
     ids: &'a [Id],
@@ -95,7 +95,7 @@ struct ReportViewer<'a> {
     visibility: ClientVisibility,
 }
 
-impl<'a> ReportViewer<'a> {
+impl<'a> MemberReportPermissions<'a> {
     fn new(context: &'a ServerContext, tree: &'a DataTree, ids: &'a [Id]) -> Self {
         let config = &context.config;
         let is_super = ids.iter().any(|id| id.scheme == "super");
@@ -111,7 +111,7 @@ impl<'a> ReportViewer<'a> {
             sessions: may_list_connections || (is_root_admin && tree.session_passwords().is_protecting()),
             identities: is_super || (is_root_admin && !has_super_user),
         };
-        ReportViewer { context, tree, ids, is_super, may_list_connections, visibility }
+        MemberReportPermissions { context, tree, ids, is_super, may_list_connections, visibility }
     }
 
     fn restrict_heavy_hitters(&self, hitters: &mut HeavyHitters) {

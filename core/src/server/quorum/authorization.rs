@@ -9,22 +9,22 @@ use std::net::IpAddr;
 #[cfg(feature = "tls")]
 use rustls::pki_types::CertificateDer;
 
-use super::TransportState;
+use super::QuorumTransportState;
 use super::security::{self, PeerStream};
 #[cfg(feature = "tls")]
 use crate::security::tls::certificate_belongs_to_host;
 use crate::zab::ServerId;
 
 /// The address and the certificate of the peer of an accepted connection.
-pub(super) struct PeerCredentials {
+pub(super) struct AcceptedPeerIdentity {
     address: Option<IpAddr>,
     #[cfg(feature = "tls")]
     certificate: Option<CertificateDer<'static>>,
 }
 
-impl PeerCredentials {
+impl AcceptedPeerIdentity {
     pub(super) fn of(stream: &PeerStream) -> Self {
-        PeerCredentials {
+        AcceptedPeerIdentity {
             address: security::tcp(stream).peer_addr().ok().map(|address| address.ip().to_canonical()),
             #[cfg(feature = "tls")]
             certificate: security::certificate(stream).cloned(),
@@ -36,7 +36,7 @@ impl PeerCredentials {
     /// # Errors
     /// The id is not listed, or the certificate belongs to another host. The caller must close the connection.
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
-    pub(super) async fn authorize(&self, shared: &TransportState, id: ServerId) -> io::Result<()> {
+    pub(super) async fn authorize(&self, shared: &QuorumTransportState, id: ServerId) -> io::Result<()> {
         let address = self.address.ok_or(io::ErrorKind::NotConnected)?;
         if !shared.may_join(id) {
             return Err(io::Error::other(format!(

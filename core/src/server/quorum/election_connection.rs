@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::input::PeerInputSender;
 use super::security::{self, PeerReader, PeerStream, PeerWriter};
-use super::{TransportState, login, reports};
+use super::{QuorumTransportState, login, reports};
 use crate::wire::frame;
 use crate::wire::jute::Decode;
 use crate::wire::quorum::{ElectionGreeting, MAX_NOTIFICATION_BYTES, VoteNotification};
@@ -46,7 +46,7 @@ pub(super) async fn run(
     stream: PeerStream,
     input: BytesMut,
     latest_notification: watch::Receiver<Bytes>,
-    shared: &TransportState,
+    shared: &QuorumTransportState,
 ) -> io::Result<()> {
     enable_keepalive(&stream)?;
     let (reader, writer) = security::split(stream);
@@ -86,7 +86,7 @@ async fn read_notifications(
     peer: ServerId,
     mut reader: PeerReader,
     mut input: BytesMut,
-    shared: &TransportState,
+    shared: &QuorumTransportState,
 ) -> io::Result<()> {
     let sender = PeerInputSender::new(&shared.inputs, MAX_QUEUED_BYTES);
     reports::observe(shared, peer, None);

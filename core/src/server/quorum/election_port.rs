@@ -17,9 +17,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::authorization::PeerCredentials;
+use super::authorization::AcceptedPeerIdentity;
 use super::security::{PeerStream, describe_error};
-use super::{TransportState, dial, election_connection, reports};
+use super::{QuorumTransportState, dial, election_connection, reports};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::HostPort;
 use crate::wire::jute::Encode;
@@ -82,12 +82,12 @@ enum ElectionCommand {
 /// Handle to the task that manages election connections.
 #[derive(Clone)]
 pub(super) struct ElectionPortHandle {
-    shared: Arc<TransportState>,
+    shared: Arc<QuorumTransportState>,
     commands: mpsc::UnboundedSender<ElectionCommand>,
 }
 
 impl ElectionPortHandle {
-    pub(super) fn start(shared: &Arc<TransportState>) -> Self {
+    pub(super) fn start(shared: &Arc<QuorumTransportState>) -> Self {
         let (commands, mut receiver) = mpsc::unbounded_channel();
         let mut table = ElectionPeerTable {
             shared: Arc::clone(shared),
@@ -154,7 +154,7 @@ impl ElectionPortHandle {
                 let peer = greeting.server_id;
                 return tracing::warn!(peer, %remote, %error, "authentication failed; closing election connection");
             }
-            let credentials = PeerCredentials::of(&stream);
+            let credentials = AcceptedPeerIdentity::of(&stream);
             if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {
                 return tracing::warn!(%error, "peer may not join; closing election connection");
             }
@@ -173,7 +173,7 @@ impl ElectionPortHandle {
 
 /// The state of all election peers, owned by a single task.
 struct ElectionPeerTable {
-    shared: Arc<TransportState>,
+    shared: Arc<QuorumTransportState>,
     commands: mpsc::UnboundedSender<ElectionCommand>,
     peers: BTreeMap<ServerId, ElectionPeer>,
     /// Counter for connection ids, so that the close of an old connection is not attributed to its replacement.
@@ -466,7 +466,7 @@ impl ElectionPeerTable {
 /// The `advertised` addresses are tried only if the `listed` ones fail. Otherwise a former server with the same id
 /// could be mistaken for the member, or a deliberate partition be bypassed.
 async fn greet(
-    shared: &TransportState,
+    shared: &QuorumTransportState,
     listed: Vec<HostPort>,
     advertised: Vec<HostPort>,
 ) -> io::Result<(PeerStream, BytesMut)> {

@@ -15,13 +15,13 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::authorization::PeerCredentials;
+use super::authorization::AcceptedPeerIdentity;
 use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
-use super::queue::{SendItem, SendQueue};
+use super::queue::{LinkSendItem, LinkSendQueue};
 use super::security::{self, PeerStream, PeerWriter};
 use super::snapshots::SnapshotSource;
-use super::{TransportState, login};
+use super::{QuorumTransportState, login};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::jute::JuteWrite;
@@ -44,7 +44,7 @@ const WRITE_CHUNK_BYTES: usize = 128 * 1024;
 /// to close.
 pub(super) struct QuorumLink {
     pub(super) id: LinkId,
-    pub(super) queue: SendQueue,
+    pub(super) queue: LinkSendQueue,
     /// Whether data has been queued since the writer was last woken.
     pub(super) needs_wake: AtomicBool,
     /// Whether this member has sent ACKEPOCH, which a snapshot may answer.
@@ -77,14 +77,14 @@ enum LinkDirection {
 /// Runs a link until it closes. `input` holds the bytes already read from `stream`. An accepted connection has a
 /// `slot`, which is released when the learner has identified itself.
 pub(super) async fn run(
-    shared: &TransportState,
+    shared: &QuorumTransportState,
     link: &QuorumLink,
     stream: PeerStream,
     input: BytesMut,
     slot: Option<ConnectionSlot>,
 ) -> io::Result<()> {
     let direction = if slot.is_some() { LinkDirection::Accepted } else { LinkDirection::Dialled };
-    let unidentified = slot.map(|slot| (PeerCredentials::of(&stream), slot));
+    let unidentified = slot.map(|slot| (AcceptedPeerIdentity::of(&stream), slot));
     let (read, write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
     let reader = LinkReader {
@@ -103,19 +103,19 @@ pub(super) async fn run(
 }
 
 async fn write_all(
-    shared: &TransportState,
+    shared: &QuorumTransportState,
     link: &QuorumLink,
     mut write: PeerWriter,
     direction: LinkDirection,
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
-            SendItem::Packets(packets) => {
+            LinkSendItem::Packets(packets) => {
                 write_packets(shared, link.id, &packets, &mut write, direction).await?;
                 link.queue.recycle(packets);
             }
-            SendItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
-            SendItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
+            LinkSendItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
+            LinkSendItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
         }
     }
     Ok(())
@@ -123,7 +123,7 @@ async fn write_all(
 
 /// Writes encoded packets. On the leader, write progress is reported as liveness of the learner, however slow it is.
 async fn write_packets(
-    shared: &TransportState,
+    shared: &QuorumTransportState,
     link: LinkId,
     packets: &[u8],
     write: &mut PeerWriter,
@@ -145,7 +145,7 @@ async fn write_packets(
 /// A learner sends nothing while it receives a snapshot, so write progress is reported as liveness. A final report
 /// restarts the learner's timeout, which gives it the full period to persist the snapshot.
 async fn write_snapshot(
-    shared: &TransportState,
+    shared: &QuorumTransportState,
     link: LinkId,
     source: Box<dyn SnapshotSource>,
     write: &mut PeerWriter,
@@ -175,14 +175,14 @@ async fn write_snapshot(
 }
 
 struct LinkReader<'a> {
-    shared: &'a TransportState,
+    shared: &'a QuorumTransportState,
     link: &'a QuorumLink,
     read: security::PeerReader,
     input: BytesMut,
     sender: PeerInputSender,
     last_liveness_report: Instant,
     /// The credentials and the slot of an accepted peer that has not identified itself yet.
-    unidentified: Option<(PeerCredentials, ConnectionSlot)>,
+    unidentified: Option<(AcceptedPeerIdentity, ConnectionSlot)>,
 }
 
 impl LinkReader<'_> {

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::link::{self, QuorumLink};
-use super::queue::SendQueue;
+use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::SnapshotSource;
-use super::{TransportState, dial};
+use super::{QuorumTransportState, dial};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
@@ -29,7 +29,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// All quorum links of this member.
 pub(super) struct QuorumLinks {
-    shared: Arc<TransportState>,
+    shared: Arc<QuorumTransportState>,
     table: Mutex<BTreeMap<LinkId, Arc<QuorumLink>>>,
     next_id: AtomicU64,
     /// Cancels the connection attempt in progress.
@@ -37,7 +37,7 @@ pub(super) struct QuorumLinks {
 }
 
 impl QuorumLinks {
-    pub(super) fn new(shared: Arc<TransportState>) -> Self {
+    pub(super) fn new(shared: Arc<QuorumTransportState>) -> Self {
         QuorumLinks { shared, table: Mutex::default(), next_id: AtomicU64::new(1), dialling: Mutex::default() }
     }
 
@@ -169,7 +169,7 @@ impl QuorumLinks {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(QuorumLink {
             id,
-            queue: SendQueue::default(),
+            queue: LinkSendQueue::default(),
             needs_wake: AtomicBool::new(false),
             has_requested_history: AtomicBool::new(false),
             learner: OnceLock::new(),

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::TransportState;
+use super::QuorumTransportState;
 use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::PeerStream;
@@ -43,7 +43,7 @@ type ListenAddress = (PeerPortKind, String, u16);
 
 /// This member's open election and quorum listeners.
 pub(super) struct PeerListeners {
-    shared: Arc<TransportState>,
+    shared: Arc<QuorumTransportState>,
     elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
     open: Mutex<BTreeMap<ListenAddress, DropGuard>>,
@@ -53,7 +53,11 @@ pub(super) struct PeerListeners {
 }
 
 impl PeerListeners {
-    pub(super) fn new(shared: Arc<TransportState>, elections: ElectionPortHandle, links: Arc<QuorumLinks>) -> Self {
+    pub(super) fn new(
+        shared: Arc<QuorumTransportState>,
+        elections: ElectionPortHandle,
+        links: Arc<QuorumLinks>,
+    ) -> Self {
         let handshakes = DescriptorBudget::current().peer_handshakes();
         let election_slots = ConnectionSlots::new("election", handshakes);
         let quorum_slots = ConnectionSlots::new("quorum", handshakes);
@@ -113,7 +117,7 @@ impl PeerListeners {
     }
 
     fn wanted(&self) -> Vec<ListenAddress> {
-        let TransportState { settings, addresses, .. } = &*self.shared;
+        let QuorumTransportState { settings, addresses, .. } = &*self.shared;
         let listen_address = |port, HostPort { host, port: number }| {
             (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { host }, number)
         };
@@ -175,7 +179,7 @@ impl PeerListeners {
 /// Performs the TLS handshake in a separate task, so that a slow peer does not block the accept loop, then calls
 /// `on_accepted`.
 fn open(
-    shared: &Arc<TransportState>,
+    shared: &Arc<QuorumTransportState>,
     port: PeerPortKind,
     stream: TcpStream,
     remote: SocketAddr,

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::security::{PeerStream, tcp};
-use crate::security::kerberos::{AcceptStep, GssAcceptor, GssInitiator};
+use crate::security::kerberos::{GssAcceptStep, GssAcceptor, GssInitiator};
 use crate::security::sasl::{DigestLogin, DigestMd5Challenge, KerberosConfig, SaslService, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
@@ -155,11 +155,11 @@ async fn check_ticket(
     let principal = loop {
         let token = receive(stream, input).await?.token.unwrap_or_default();
         match acceptor.process(token).await.map_err(io::Error::other)? {
-            AcceptStep::Continue(next, token) => {
+            GssAcceptStep::Continue(next, token) => {
                 acceptor = next;
                 send(stream, QuorumAuthStatus::InProgress, Some(token)).await?;
             }
-            AcceptStep::Authenticated { principal, .. } => break principal,
+            GssAcceptStep::Authenticated { principal, .. } => break principal,
         }
     };
     // Any principal in the realm can get a ticket for a member, so the host must be checked too.

@@ -57,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::ServerError;
-use crate::executor::{TaskClass, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, TaskSpawner};
 use crate::server::config::QuorumAuthConfig;
 use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::wire::Zxid;
@@ -69,9 +69,9 @@ use listen::PeerListeners;
 use security::PeerSecurity;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
-pub(crate) use reports::PeerReports;
+pub(crate) use reports::PeerReportExchange;
 pub(crate) use settings::{MemberSettings, QuorumTransportSettings};
-pub(crate) use snapshots::{SnapshotSource, SnapshotStore};
+pub(crate) use snapshots::{ReceivedSnapshotStore, SnapshotSource};
 
 /// Interval at which `flush` polls the send queues.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -80,24 +80,24 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 
 /// State shared by all tasks of the transport.
-struct TransportState {
+struct QuorumTransportState {
     settings: QuorumTransportSettings,
     addresses: PeerAddresses,
     security: Arc<PeerSecurity>,
     failed_logins: FailedLogins,
-    reports: reports::ReportExchangeState,
+    reports: reports::PeerReportExchangeState,
     inputs: PeerInputSink,
-    snapshots: Arc<dyn SnapshotStore>,
+    snapshots: Arc<dyn ReceivedSnapshotStore>,
     executor: TaskSpawner,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-impl TransportState {
+impl QuorumTransportState {
     /// Spawns a task that is cancelled when the transport stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.stop.clone().run_until_cancelled_owned(task);
-        self.executor.spawn(TaskClass::Consensus, self.tasks.track_future(task));
+        self.executor.spawn(ExecutorTaskClass::Consensus, self.tasks.track_future(task));
     }
 
     /// Spawns a task for a connection that has not authenticated yet. `eviction` cancels the task.
@@ -115,7 +115,7 @@ impl TransportState {
 
 /// One member's connections to the rest of the ensemble. Dropping it closes them.
 pub(crate) struct QuorumTransport {
-    shared: Arc<TransportState>,
+    shared: Arc<QuorumTransportState>,
     elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
     listeners: Arc<PeerListeners>,
@@ -134,21 +134,21 @@ impl QuorumTransport {
     pub(crate) async fn start(
         settings: QuorumTransportSettings,
         inputs: PeerInputSink,
-        snapshots: Arc<dyn SnapshotStore>,
+        snapshots: Arc<dyn ReceivedSnapshotStore>,
         executor: TaskSpawner,
     ) -> Result<Self, ServerError> {
         settings.warn_if_peers_are_unverified();
         let tls = settings.tls.clone();
         let security = tokio::task::spawn_blocking(move || PeerSecurity::new(&tls)).await;
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
-        let shared = Arc::new(TransportState {
+        let shared = Arc::new(QuorumTransportState {
             security,
             addresses: PeerAddresses::new(settings.server_id, &settings.ensemble, settings.allowed_observers.clone()),
             settings,
             inputs,
             snapshots,
             failed_logins: FailedLogins::default(),
-            reports: reports::ReportExchangeState::new(),
+            reports: reports::PeerReportExchangeState::new(),
             executor,
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -159,13 +159,13 @@ impl QuorumTransport {
         // Construct the transport before binding, so that on failure its `Drop` closes any open ports.
         let quorum = QuorumTransport { shared, elections, links, listeners };
         let (listeners, attempts) = (Arc::clone(&quorum.listeners), quorum.shared.settings.bind_attempts);
-        quorum.shared.executor.run(TaskClass::Consensus, async move { listeners.open(attempts).await }).await?;
+        quorum.shared.executor.run(ExecutorTaskClass::Consensus, async move { listeners.open(attempts).await }).await?;
         Ok(quorum)
     }
 
     /// Returns a handle for exchanging diagnostic reports with the other members.
-    pub(crate) fn reports(&self) -> PeerReports {
-        PeerReports(Arc::clone(&self.shared))
+    pub(crate) fn reports(&self) -> PeerReportExchange {
+        PeerReportExchange(Arc::clone(&self.shared))
     }
 
     /// Sends an election notification to a peer. Executes [`crate::zab::ZabOutput::Notify`].

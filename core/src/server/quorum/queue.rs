@@ -14,7 +14,7 @@ use crate::wire::jute::Encode;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 
 /// The next unit of work for a link's writer.
-pub(super) enum SendItem {
+pub(super) enum LinkSendItem {
     /// Encoded packets, coalesced into one write.
     Packets(BytesMut),
     /// A snapshot, to be followed by the signature.
@@ -25,14 +25,14 @@ pub(super) enum SendItem {
 
 /// The send queue of one link.
 #[derive(Default)]
-pub(super) struct SendQueue {
-    state: Mutex<SendQueueState>,
+pub(super) struct LinkSendQueue {
+    state: Mutex<LinkSendQueueState>,
     filled: Notify,
 }
 
 #[derive(Default)]
-struct SendQueueState {
-    items: VecDeque<SendItem>,
+struct LinkSendQueueState {
+    items: VecDeque<LinkSendItem>,
     /// Encoded ACKs, ping replies and probes from a learner. Sent ahead of its forwarded client requests.
     urgent: BytesMut,
     /// True once the queue is closed and no more items will be added.
@@ -47,30 +47,30 @@ const MAX_BATCH_BYTES: usize = 64 * 1024;
 /// Maximum capacity of a buffer kept for reuse, in bytes.
 const MAX_SPARE_BYTES: usize = 256 * 1024;
 
-impl SendQueue {
-    /// Queues a packet. Call [`SendQueue::wake`] to notify the writer.
+impl LinkSendQueue {
+    /// Queues a packet. Call [`LinkSendQueue::wake`] to notify the writer.
     pub(super) fn push(&self, packet: &ZabPacket) {
         let mut state = self.lock();
         if is_urgent(packet) {
             return packet.encode(&mut state.urgent);
         }
-        if !matches!(state.items.back(), Some(SendItem::Packets(packets)) if packets.len() < MAX_BATCH_BYTES) {
+        if !matches!(state.items.back(), Some(LinkSendItem::Packets(packets)) if packets.len() < MAX_BATCH_BYTES) {
             let packets = std::mem::take(&mut state.spare);
-            state.items.push_back(SendItem::Packets(packets));
+            state.items.push_back(LinkSendItem::Packets(packets));
         }
-        if let Some(SendItem::Packets(packets)) = state.items.back_mut() {
+        if let Some(LinkSendItem::Packets(packets)) = state.items.back_mut() {
             packet.encode(packets);
         }
     }
 
-    /// Queues a snapshot. As with [`SendQueue::push`], the writer is not woken.
+    /// Queues a snapshot. As with [`LinkSendQueue::push`], the writer is not woken.
     pub(super) fn push_snapshot(&self, source: Box<dyn SnapshotSource>) {
-        self.lock().items.push_back(SendItem::Snapshot(source));
+        self.lock().items.push_back(LinkSendItem::Snapshot(source));
     }
 
     /// Queues a flush marker.
     pub(super) fn push_flush_marker(&self) {
-        self.lock().items.push_back(SendItem::FlushMarker);
+        self.lock().items.push_back(LinkSendItem::FlushMarker);
     }
 
     /// Wakes the writer.
@@ -85,7 +85,7 @@ impl SendQueue {
     }
 
     /// Waits for the next item. Returns `None` once the queue is closed and empty. Supports only one consumer.
-    pub(super) async fn next(&self) -> Option<SendItem> {
+    pub(super) async fn next(&self) -> Option<LinkSendItem> {
         loop {
             // Read the flag before checking for items, or an item pushed just before the close could be missed.
             let closed = self.lock().closed;
@@ -113,15 +113,15 @@ impl SendQueue {
         state.items.is_empty() && state.urgent.is_empty()
     }
 
-    fn take(&self) -> Option<SendItem> {
+    fn take(&self) -> Option<LinkSendItem> {
         let mut state = self.lock();
         if state.urgent.is_empty() {
             return state.items.pop_front();
         }
-        Some(SendItem::Packets(std::mem::take(&mut state.urgent)))
+        Some(LinkSendItem::Packets(std::mem::take(&mut state.urgent)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, SendQueueState> {
+    fn lock(&self) -> MutexGuard<'_, LinkSendQueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -157,32 +157,35 @@ mod tests {
 
     #[tokio::test]
     async fn coalesces_adjacent_packets_and_preserves_order() {
-        let queue = SendQueue::default();
+        let queue = LinkSendQueue::default();
         let length = commit(1).to_bytes().len();
         (1..=3).for_each(|counter| queue.push(&commit(counter)));
         queue.push_snapshot(Box::new(EmptySnapshot));
         queue.push(&commit(4));
         queue.push_flush_marker();
         assert!(!queue.is_empty());
-        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() == 3 * length));
-        assert!(matches!(queue.next().await, Some(SendItem::Snapshot(_))));
-        assert!(
-            matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets[..] == commit(4).to_bytes()[..])
-        );
-        assert!(matches!(queue.next().await, Some(SendItem::FlushMarker)) && queue.is_empty());
+        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() == 3 * length));
+        assert!(matches!(queue.next().await, Some(LinkSendItem::Snapshot(_))));
+        let last = commit(4).to_bytes();
+        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets[..] == last[..]));
+        assert!(matches!(queue.next().await, Some(LinkSendItem::FlushMarker)) && queue.is_empty());
     }
 
     /// Regression test: ACKs were queued behind all of a learner's forwarded requests.
     #[tokio::test]
     async fn ack_waits_for_at_most_one_write() {
-        let (queue, ack) = (SendQueue::default(), ZabPacket::Ack { zxid: Zxid::new(1, 9) });
+        let (queue, ack) = (LinkSendQueue::default(), ZabPacket::Ack { zxid: Zxid::new(1, 9) });
         for _ in 0..3 {
             queue.push(&ZabPacket::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
         }
-        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES));
+        assert!(
+            matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES)
+        );
         queue.push(&ack);
-        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets[..] == ack.to_bytes()[..]));
-        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES));
+        assert!(
+            matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets[..] == ack.to_bytes()[..])
+        );
+        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES));
     }
 
     /// Regression test: the last packet was lost if it was pushed, and the queue closed, between the consumer's check
@@ -190,7 +193,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn item_pushed_before_close_is_delivered() {
         for round in 0..20_000 {
-            let queue = std::sync::Arc::new(SendQueue::default());
+            let queue = std::sync::Arc::new(LinkSendQueue::default());
             let taken = tokio::spawn({
                 let queue = std::sync::Arc::clone(&queue);
                 async move { queue.next().await.is_some() }

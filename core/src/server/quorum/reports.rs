@@ -23,8 +23,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
 use super::security::PeerStream;
-use super::{TransportState, dial};
-use crate::executor::TaskClass;
+use super::{QuorumTransportState, dial};
+use crate::executor::ExecutorTaskClass;
 use crate::server::config::sasl::nonce;
 use crate::wire::frame;
 use crate::wire::jute::Encode;
@@ -46,14 +46,14 @@ const MAX_CONCURRENT_REPLIES: usize = 4;
 pub(crate) type ReportSource = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
 
 /// The transport's state for report exchanges.
-pub(super) struct ReportExchangeState {
+pub(super) struct PeerReportExchangeState {
     source: OnceLock<ReportSource>,
     replies: Semaphore,
-    tables: Mutex<ReportTables>,
+    tables: Mutex<PeerReportTables>,
 }
 
 #[derive(Default)]
-struct ReportTables {
+struct PeerReportTables {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -63,26 +63,26 @@ struct ReportTables {
     pending: BTreeMap<String, oneshot::Sender<Bytes>>,
 }
 
-impl ReportExchangeState {
+impl PeerReportExchangeState {
     pub(super) fn new() -> Self {
-        ReportExchangeState {
+        PeerReportExchangeState {
             source: OnceLock::new(),
             replies: Semaphore::new(MAX_CONCURRENT_REPLIES),
             tables: Mutex::default(),
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, ReportTables> {
+    fn tables(&self) -> MutexGuard<'_, PeerReportTables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A handle for requesting reports from other members, and for answering their requests.
 #[derive(Clone)]
-pub(crate) struct PeerReports(pub(super) Arc<TransportState>);
+pub(crate) struct PeerReportExchange(pub(super) Arc<QuorumTransportState>);
 
 #[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only the console uses reports"))]
-impl PeerReports {
+impl PeerReportExchange {
     /// Starts answering requests. Only the first call has an effect.
     pub(crate) fn serve(&self, source: ReportSource) {
         drop(self.0.reports.source.set(source));
@@ -135,7 +135,7 @@ pub(super) fn encode_notification(notification: &VoteNotification) -> Bytes {
 }
 
 /// Records which software `peer` runs, given its latest notification. `None` forgets it, for a new connection.
-pub(super) fn observe(shared: &TransportState, peer: ServerId, notification: Option<&[u8]>) {
+pub(super) fn observe(shared: &QuorumTransportState, peer: ServerId, notification: Option<&[u8]>) {
     let is_member = shared.addresses.is_member(peer);
     let observed = &mut shared.reports.tables().observed;
     // A joining server is not a member yet, so keep a few non-members too.
@@ -155,13 +155,13 @@ pub(super) fn take_magic(input: &mut BytesMut) -> bool {
 }
 
 /// Handles a report connection from `peer`, which has been authenticated and authorized.
-pub(super) async fn accepted(shared: &Arc<TransportState>, peer: ServerId, stream: PeerStream, input: BytesMut) {
+pub(super) async fn accepted(shared: &Arc<QuorumTransportState>, peer: ServerId, stream: PeerStream, input: BytesMut) {
     // Copying and encrypting a report must not run with the priority of consensus.
     let state = Arc::clone(shared);
-    shared.executor.run(TaskClass::Client, async move { handle(&state, peer, stream, input).await }).await;
+    shared.executor.run(ExecutorTaskClass::Client, async move { handle(&state, peer, stream, input).await }).await;
 }
 
-async fn handle(shared: &TransportState, peer: ServerId, mut stream: PeerStream, mut input: BytesMut) {
+async fn handle(shared: &QuorumTransportState, peer: ServerId, mut stream: PeerStream, mut input: BytesMut) {
     let exchange = async {
         let header = read_frame(&mut stream, &mut input, MAX_HEADER_BYTES).await?;
         let header = String::from_utf8_lossy(&header).into_owned();
@@ -184,7 +184,7 @@ async fn handle(shared: &TransportState, peer: ServerId, mut stream: PeerStream,
 }
 
 /// Returns the request that a reply belongs to. If there is one, also records the software of the replier's `peers`.
-fn take_request(shared: &TransportState, nonce: &str, peers: &[&str]) -> Option<oneshot::Sender<Bytes>> {
+fn take_request(shared: &QuorumTransportState, nonce: &str, peers: &[&str]) -> Option<oneshot::Sender<Bytes>> {
     let mut tables = shared.reports.tables();
     let sender = tables.pending.remove(nonce)?;
     let parsed = peers.iter().filter_map(|peer| {
@@ -195,7 +195,7 @@ fn take_request(shared: &TransportState, nonce: &str, peers: &[&str]) -> Option<
     Some(sender)
 }
 
-async fn reply(shared: &TransportState, peer: ServerId, nonce: &str, topic: &str) -> io::Result<()> {
+async fn reply(shared: &QuorumTransportState, peer: ServerId, nonce: &str, topic: &str) -> io::Result<()> {
     let _permit = shared.reports.replies.acquire().await.map_err(io::Error::other)?;
     // A forged request must not make this member connect to a ZooKeeper member.
     if shared.reports.tables().observed.get(&peer) == Some(&false) {
@@ -214,7 +214,7 @@ async fn reply(shared: &TransportState, peer: ServerId, nonce: &str, topic: &str
 }
 
 /// Opens a report connection to the listed election address of `peer`, and authenticates.
-async fn connect(shared: &TransportState, peer: ServerId) -> io::Result<PeerStream> {
+async fn connect(shared: &QuorumTransportState, peer: ServerId) -> io::Result<PeerStream> {
     let (mut stream, host) =
         dial::connect_any(shared.addresses.election(peer), EXCHANGE_TIMEOUT, &shared.security).await?;
     let server_id = shared.settings.server_id;

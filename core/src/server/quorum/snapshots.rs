@@ -17,7 +17,7 @@ pub(crate) trait SnapshotSource: Send + 'static {
 }
 
 /// Stores received snapshots, keyed by the link they arrived on.
-pub(crate) trait SnapshotStore: Send + Sync + 'static {
+pub(crate) trait ReceivedSnapshotStore: Send + Sync + 'static {
     /// Reads the snapshot at `zxid` from `image` and keeps it for
     /// [`DiskWrite::InstallSnapshot`](crate::zab::DiskWrite::InstallSnapshot).
     ///

@@ -23,10 +23,10 @@ const MAX_ADDRESSES: usize = 4096;
 
 /// The recent failures of each address. The key `None` stands for all addresses that did not fit.
 #[derive(Debug, Default)]
-pub(crate) struct FailedLogins(Mutex<BTreeMap<Option<IpAddr>, FailureCount>>);
+pub(crate) struct FailedLogins(Mutex<BTreeMap<Option<IpAddr>, FailedLoginCount>>);
 
 #[derive(Debug)]
-struct FailureCount {
+struct FailedLoginCount {
     count: u32,
     last: Instant,
 }
@@ -47,7 +47,7 @@ impl FailedLogins {
 
     fn record_at(&self, address: IpAddr, has_failed: bool, now: Instant) -> Duration {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_recent = |failures: &FailureCount| now.saturating_duration_since(failures.last) < RESET_AFTER;
+        let is_recent = |failures: &FailedLoginCount| now.saturating_duration_since(failures.last) < RESET_AFTER;
         let own = Some(network(address));
         if has_failed && all.len() >= MAX_ADDRESSES && !all.contains_key(&own) {
             all.retain(|_, failures| is_recent(failures));
@@ -55,7 +55,7 @@ impl FailedLogins {
         let key = if all.len() < MAX_ADDRESSES || all.contains_key(&own) { own } else { None };
         let earlier = all.get(&key).filter(|failures| is_recent(failures)).map_or(0, |failures| failures.count);
         if has_failed {
-            all.insert(key, FailureCount { count: earlier.saturating_add(1), last: now });
+            all.insert(key, FailedLoginCount { count: earlier.saturating_add(1), last: now });
         }
         // The delay depends only on earlier attempts, so that it does not reveal the outcome of this one.
         earlier

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::metrics::{MessageSample, SampleBuffer, TrackedOperation, TrackedPath, TrafficClass};
+use super::metrics::{ActivitySampleBuffer, ActivitySamplingClass, ClientMessageSample, TrackedOperation, TrackedPath};
 use crate::inspect::activity::{
     ClientActivity, ClientDetails, HeavyHitters, IdentityActivity, PathActivity, TrafficRates,
 };
@@ -41,7 +41,7 @@ pub(crate) struct ActivityWindows {
 
 impl ActivityWindows {
     /// Adds the samples of the last second, which lasted `elapsed_ms` milliseconds.
-    pub(crate) fn push(&mut self, samples: &SampleBuffer, elapsed_ms: u64) {
+    pub(crate) fn push(&mut self, samples: &ActivitySampleBuffer, elapsed_ms: u64) {
         if self.open_seconds == SLICE_SECONDS {
             self.open_seconds = 0;
             let slice = std::mem::take(&mut self.open).pruned(KEPT_ENTRIES);
@@ -95,7 +95,7 @@ struct SketchEntry {
 }
 
 impl ActivitySketch {
-    fn of_samples(samples: &SampleBuffer, duration_ms: u64) -> Self {
+    fn of_samples(samples: &ActivitySampleBuffer, duration_ms: u64) -> Self {
         let mut sketch = ActivitySketch { duration_ms, ..ActivitySketch::default() };
         // The newest sample comes first, because it has the client's latest login.
         for sample in samples.messages.iter().rev() {
@@ -111,9 +111,10 @@ impl ActivitySketch {
         sketch
     }
 
-    fn add_message(&mut self, sample: &MessageSample) {
-        let MessageSample { ref client, op, ref path, bytes, weight } = *sample;
-        let (is_write, is_event) = (op.class() == Some(TrafficClass::Write), op == TrackedOperation::WatchEvent);
+    fn add_message(&mut self, sample: &ClientMessageSample) {
+        let ClientMessageSample { ref client, op, ref path, bytes, weight } = *sample;
+        let (is_write, is_event) =
+            (op.class() == Some(ActivitySamplingClass::Write), op == TrackedOperation::WatchEvent);
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);
@@ -318,7 +319,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
-    use crate::server::telemetry::metrics::{ActivityBatch, ActivityTracker, SampledClient, TrackedMessage};
+    use crate::server::telemetry::metrics::{ActivityBatch, ActivityTracker, SampledClient, TrackedClientMessage};
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathRecord;
     use crate::wire::{Id, Zxid};
@@ -341,7 +342,7 @@ mod tests {
         fn send(&mut self, session: i64, op: TrackedOperation, path: String, bytes: usize) {
             let record = PathRecord { path }.to_bytes();
             let message =
-                TrackedMessage { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
+                TrackedClientMessage { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
             self.batch.record(&self.tracker, &message, || SampledClient {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),

@@ -11,21 +11,21 @@ use crate::wire::{Acl, Perms};
 
 /// The index of an ACL in the table, as stored in a node. A key can be reused once no node refers to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct AclKey(u32);
+pub(super) struct AclTableIndex(u32);
 
-impl AclKey {
+impl AclTableIndex {
     /// The key of the open ACL, `world:anyone:cdrwa`, which is always available and is not stored in the table.
-    pub(super) const OPEN: AclKey = AclKey(u32::MAX);
+    pub(super) const OPEN: AclTableIndex = AclTableIndex(u32::MAX);
 }
 
 /// The serial number of an ACL within one tree. Numbers increase and are never reused, so a snapshot in progress can
 /// recognise an ACL that was added after it wrote its ACL table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct AclNumber(u64);
+pub(super) struct AclSerialNumber(u64);
 
-impl AclNumber {
+impl AclSerialNumber {
     /// The number of the open ACL.
-    const OPEN: AclNumber = AclNumber(0);
+    const OPEN: AclSerialNumber = AclSerialNumber(0);
 
     /// Returns the key that identifies this ACL in a snapshot.
     pub(super) const fn on_disk(self) -> i64 {
@@ -45,15 +45,15 @@ pub(super) struct AclTable {
     deny_all: Arc<[Acl]>,
     lists: Slab<InternedAcl>,
     /// Keys indexed by the ACL's jute encoding. Two ACLs are equal exactly when their encodings are.
-    by_encoding: BTreeMap<Box<[u8]>, AclKey>,
-    next: AclNumber,
+    by_encoding: BTreeMap<Box<[u8]>, AclTableIndex>,
+    next: AclSerialNumber,
     scratch: BytesMut,
 }
 
 #[derive(Debug)]
 struct InternedAcl {
     acl: Arc<[Acl]>,
-    number: AclNumber,
+    number: AclSerialNumber,
     ref_count: u32,
 }
 
@@ -64,28 +64,28 @@ impl AclTable {
             deny_all: Arc::new([deny_all()]),
             lists: Slab::new(),
             by_encoding: BTreeMap::new(),
-            next: AclNumber(1),
+            next: AclSerialNumber(1),
             scratch: BytesMut::new(),
         }
     }
 
     /// Returns the ACL for a node's key. A missing key would be a bug, and yields an ACL that denies everything.
-    pub(super) fn get(&self, key: AclKey) -> &Arc<[Acl]> {
-        if key == AclKey::OPEN {
+    pub(super) fn get(&self, key: AclTableIndex) -> &Arc<[Acl]> {
+        if key == AclTableIndex::OPEN {
             return &self.open;
         }
         self.lists.get(key.0 as usize).map_or(&self.deny_all, |entry| &entry.acl)
     }
 
     /// Returns the serial number of the ACL with this key.
-    pub(super) fn number(&self, key: AclKey) -> AclNumber {
-        self.lists.get(key.0 as usize).map_or(AclNumber::OPEN, |entry| entry.number)
+    pub(super) fn number(&self, key: AclTableIndex) -> AclSerialNumber {
+        self.lists.get(key.0 as usize).map_or(AclSerialNumber::OPEN, |entry| entry.number)
     }
 
     /// Interns `acl`, increments its reference count and returns its key.
-    pub(super) fn acquire(&mut self, acl: &[Acl]) -> AclKey {
+    pub(super) fn acquire(&mut self, acl: &[Acl]) -> AclTableIndex {
         if acl == self.open.as_ref() {
-            return AclKey::OPEN;
+            return AclTableIndex::OPEN;
         }
         self.scratch.clear();
         self.scratch.put_vector(acl);
@@ -96,14 +96,14 @@ impl AclTable {
             return key;
         }
         let number = self.next;
-        self.next = AclNumber(number.0 + 1);
-        let key = AclKey(self.lists.insert(InternedAcl { acl: acl.into(), number, ref_count: 1 }) as u32);
+        self.next = AclSerialNumber(number.0 + 1);
+        let key = AclTableIndex(self.lists.insert(InternedAcl { acl: acl.into(), number, ref_count: 1 }) as u32);
         self.by_encoding.insert(self.scratch.as_ref().into(), key);
         key
     }
 
     /// Decrements an ACL's reference count, and removes the ACL when the count reaches zero.
-    pub(super) fn release(&mut self, key: AclKey) {
+    pub(super) fn release(&mut self, key: AclTableIndex) {
         let Some(entry) = self.lists.get_mut(key.0 as usize) else {
             return;
         };
@@ -117,14 +117,14 @@ impl AclTable {
     }
 
     /// Returns all ACLs in use except the open ACL, sorted by number.
-    pub(super) fn by_number(&self) -> Vec<(AclNumber, Arc<[Acl]>)> {
+    pub(super) fn by_number(&self) -> Vec<(AclSerialNumber, Arc<[Acl]>)> {
         let mut lists: Vec<_> = self.lists.iter().map(|(_, entry)| (entry.number, Arc::clone(&entry.acl))).collect();
         lists.sort_unstable_by_key(|(number, _)| *number);
         lists
     }
 
     /// Returns the number that the next new ACL will get.
-    pub(super) fn next_number(&self) -> AclNumber {
+    pub(super) fn next_number(&self) -> AclSerialNumber {
         self.next
     }
 }
@@ -137,15 +137,15 @@ mod tests {
     fn acl_is_stored_once_and_freed_with_its_last_reference() {
         let mut table = AclTable::new();
         let mine = [Acl::new(Perms::ALL, "digest", "me:x")];
-        assert_eq!(table.acquire(&Acl::open()), AclKey::OPEN);
+        assert_eq!(table.acquire(&Acl::open()), AclTableIndex::OPEN);
         let (first, second) = (table.acquire(&mine), table.acquire(&mine));
-        assert_eq!((first, table.number(first)), (second, AclNumber(1)));
+        assert_eq!((first, table.number(first)), (second, AclSerialNumber(1)));
         assert_eq!(table.get(first).as_ref(), mine);
         table.release(first);
         assert_eq!(table.by_number().len(), 1);
         table.release(first);
         assert_eq!(table.by_number().len(), 0);
         let again = table.acquire(&mine);
-        assert_eq!(table.number(again), AclNumber(2), "ACL numbers must not be reused");
+        assert_eq!(table.number(again), AclSerialNumber(2), "ACL numbers must not be reused");
     }
 }

@@ -15,15 +15,15 @@ const NO_CELL: u16 = u16::MAX;
 
 /// The location of a body: a page, and a cell within that page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct BodyCellId {
+pub(super) struct ZnodeBodyCellId {
     pub(super) page: u32,
     pub(super) cell: u8,
 }
 
 /// The allocator that holds all bodies of a tree.
 #[derive(Debug, Default)]
-pub(super) struct BodyAllocator {
-    pages: Vec<CellPage>,
+pub(super) struct ZnodeBodyAllocator {
+    pages: Vec<ZnodeBodyPage>,
     /// For each size class, the pages that have a free cell. The last one is used first.
     open_pages: Vec<Vec<u32>>,
     /// Indexes of freed single-body pages, available for reuse.
@@ -32,7 +32,7 @@ pub(super) struct BodyAllocator {
 
 /// A page of equal-sized cells.
 #[derive(Debug)]
-struct CellPage {
+struct ZnodeBodyPage {
     /// The cells' memory. It is released when the page becomes empty, unless this page will serve the next allocation
     /// of its size class.
     bytes: Box<[u8]>,
@@ -47,19 +47,19 @@ struct CellPage {
     has_free_cell: bool,
 }
 
-impl BodyAllocator {
+impl ZnodeBodyAllocator {
     /// Allocates a cell of at least `bytes` bytes. Its initial contents are unspecified.
-    pub(super) fn allocate(&mut self, bytes: usize) -> BodyCellId {
+    pub(super) fn allocate(&mut self, bytes: usize) -> ZnodeBodyCellId {
         let length = cell_size(bytes);
         if length > MAX_SHARED_BYTES {
-            return BodyCellId { page: self.allocate_large(length), cell: 0 };
+            return ZnodeBodyCellId { page: self.allocate_large(length), cell: 0 };
         }
         let class = size_class(length);
         if self.open_pages.len() <= class {
             self.open_pages.resize_with(class + 1, Vec::new);
         }
         let index = self.open_pages[class].last().copied().unwrap_or_else(|| {
-            self.pages.push(CellPage::new(length));
+            self.pages.push(ZnodeBodyPage::new(length));
             let index = (self.pages.len() - 1) as u32;
             self.open_pages[class].push(index);
             index
@@ -70,11 +70,11 @@ impl BodyAllocator {
             page.has_free_cell = false;
             self.open_pages[class].pop();
         }
-        BodyCellId { page: index, cell }
+        ZnodeBodyCellId { page: index, cell }
     }
 
     /// Frees a cell.
-    pub(super) fn free(&mut self, cell_id: BodyCellId) {
+    pub(super) fn free(&mut self, cell_id: ZnodeBodyCellId) {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return };
         if page.length > MAX_SHARED_BYTES {
             page.bytes = Box::default();
@@ -98,19 +98,19 @@ impl BodyAllocator {
 
     /// Returns whether a body of `bytes` bytes would get a cell of the same size as `cell_id`, so that the cell can be
     /// reused.
-    pub(super) fn fits(&self, cell_id: BodyCellId, bytes: usize) -> bool {
+    pub(super) fn fits(&self, cell_id: ZnodeBodyCellId, bytes: usize) -> bool {
         self.pages.get(cell_id.page as usize).is_some_and(|page| page.length == cell_size(bytes))
     }
 
     /// Returns the contents of a cell, which may be longer than the size requested.
-    pub(super) fn get(&self, cell_id: BodyCellId) -> &[u8] {
+    pub(super) fn get(&self, cell_id: ZnodeBodyCellId) -> &[u8] {
         let Some(page) = self.pages.get(cell_id.page as usize) else { return &[] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get(start..start + page.length).unwrap_or_default()
     }
 
-    /// Returns the contents of a cell for writing. See [`BodyAllocator::get`].
-    pub(super) fn get_mut(&mut self, cell_id: BodyCellId) -> &mut [u8] {
+    /// Returns the contents of a cell for writing. See [`ZnodeBodyAllocator::get`].
+    pub(super) fn get_mut(&mut self, cell_id: ZnodeBodyCellId) -> &mut [u8] {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return &mut [] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get_mut(start..start + page.length).unwrap_or_default()
@@ -118,7 +118,7 @@ impl BodyAllocator {
 
     /// Allocates a page for a single large body.
     fn allocate_large(&mut self, length: usize) -> u32 {
-        let page = CellPage { bytes: vec![0; length].into(), used: 1, ..CellPage::new(length) };
+        let page = ZnodeBodyPage { bytes: vec![0; length].into(), used: 1, ..ZnodeBodyPage::new(length) };
         if let Some(index) = self.vacant.pop() {
             self.pages[index as usize] = page;
             return index;
@@ -128,9 +128,16 @@ impl BodyAllocator {
     }
 }
 
-impl CellPage {
+impl ZnodeBodyPage {
     fn new(length: usize) -> Self {
-        CellPage { bytes: Box::default(), length, used: 0, first_unused: 0, free_head: NO_CELL, has_free_cell: true }
+        ZnodeBodyPage {
+            bytes: Box::default(),
+            length,
+            used: 0,
+            first_unused: 0,
+            free_head: NO_CELL,
+            has_free_cell: true,
+        }
     }
 
     fn allocate(&mut self) -> u8 {
@@ -157,7 +164,7 @@ impl CellPage {
     }
 
     fn clear(&mut self) {
-        *self = CellPage::new(self.length);
+        *self = ZnodeBodyPage::new(self.length);
     }
 }
 
@@ -185,7 +192,7 @@ mod tests {
     use super::*;
 
     /// Returns the total memory held by all pages, in bytes.
-    fn allocated_bytes(bodies: &BodyAllocator) -> usize {
+    fn allocated_bytes(bodies: &ZnodeBodyAllocator) -> usize {
         bodies.pages.iter().map(|page| page.bytes.len()).sum()
     }
 
@@ -207,7 +214,7 @@ mod tests {
     /// remain at the end.
     #[test]
     fn bodies_are_not_overwritten_and_memory_is_released() {
-        let (mut bodies, mut kept, mut random) = (BodyAllocator::default(), BTreeMap::new(), 7_u64);
+        let (mut bodies, mut kept, mut random) = (ZnodeBodyAllocator::default(), BTreeMap::new(), 7_u64);
         for round in 0..200_000_u64 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let (key, length) =

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use super::acl_table::{AclNumber, deny_all};
+use super::acl_table::{AclSerialNumber, deny_all};
 use super::arena::ROOT;
 use super::{DataTree, NodeRef};
 use crate::state::session::SessionPasswords;
@@ -22,9 +22,9 @@ use crate::wire::{Acl, Zxid};
 pub struct SnapshotCursor {
     start: Zxid,
     identity: Arc<()>,
-    acls: Vec<(AclNumber, Arc<[Acl]>)>,
+    acls: Vec<(AclSerialNumber, Arc<[Acl]>)>,
     /// ACLs with this number or higher were added after `acls` was captured.
-    first_new_acl: AclNumber,
+    first_new_acl: AclSerialNumber,
     used_placeholder_acl: bool,
     passwords: SessionPasswords,
     /// The nodes still to visit, with one entry per tree level.

@@ -33,7 +33,7 @@ impl DataTree {
     /// ignored, because they may never commit. Takes time linear in the size of the trees.
     pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> SnapshotLineage {
         let committed = committed.min(snapshot.last_zxid);
-        let mut walk = LineageWalk { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
+        let mut walk = SnapshotLineageCheck { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
         let mut is_proven = true;
         while let Some((own_slot, other_slot)) = walk.stack.pop() {
             let (Some(own), Some(other)) = (self.arena.get(own_slot), snapshot.arena.get(other_slot)) else { continue };
@@ -47,7 +47,7 @@ impl DataTree {
     }
 }
 
-struct LineageWalk<'a> {
+struct SnapshotLineageCheck<'a> {
     own: &'a DataTree,
     snapshot: &'a DataTree,
     committed: Zxid,
@@ -57,16 +57,16 @@ struct LineageWalk<'a> {
 
 /// Counts of a znode's children whose creation is committed.
 #[derive(Default)]
-struct CommittedChildren {
+struct CommittedChildCounts {
     all: i64,
     persistent: i64,
     /// The children that are also in the snapshot and are not ephemeral.
     shared: i64,
 }
 
-impl LineageWalk<'_> {
+impl SnapshotLineageCheck<'_> {
     /// Compares two versions of one znode. Returns `None` if they conflict.
-    fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<CommittedChildren> {
+    fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<CommittedChildCounts> {
         let (own_stat, other_stat, committed) = (own.stat(), other.stat(), self.committed);
         let is_data_unchanged = own_stat.mzxid <= committed && other_stat.mzxid <= committed;
         if is_data_unchanged && (own_stat.mzxid, own_stat.mtime) != (other_stat.mzxid, other_stat.mtime) {
@@ -95,8 +95,8 @@ impl LineageWalk<'_> {
 
     /// Looks up each committed child of `parent` in the snapshot, and queues it if it is there. Returns `None` if the
     /// snapshot has another znode at its path that is too old to have replaced it.
-    fn match_children(&mut self, parent: &StoredNode) -> Option<CommittedChildren> {
-        let mut counts = CommittedChildren::default();
+    fn match_children(&mut self, parent: &StoredNode) -> Option<CommittedChildCounts> {
+        let mut counts = CommittedChildCounts::default();
         let mut path = if parent.children().is_empty() { String::new() } else { self.own.arena.path(parent) + "/" };
         let prefix_len = path.len();
         for slot in parent.children() {

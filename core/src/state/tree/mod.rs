@@ -44,7 +44,7 @@ use digest_log::DigestLog;
 use effect::{NewNode, internal_path};
 use owners::EphemeralOwnerIndex;
 use quota::QuotaPaths;
-use wait_queues::WaitQueueIndex;
+use wait_queues::EphemeralSequentialIndex;
 
 /// The path of the znode that holds the ensemble's configuration.
 pub const CONFIG_PATH: &str = "/zookeeper/config";
@@ -56,7 +56,7 @@ pub struct DataTree {
     arena: NodeArena,
     acls: AclTable,
     owners: EphemeralOwnerIndex,
-    wait_queues: WaitQueueIndex,
+    wait_queues: EphemeralSequentialIndex,
     quotas: QuotaPaths,
     /// Sum of all nodes' digests, modulo 2^64.
     digest: u64,
@@ -94,7 +94,7 @@ impl DataTree {
             arena: NodeArena::new(seed),
             acls: AclTable::new(),
             owners: EphemeralOwnerIndex::default(),
-            wait_queues: WaitQueueIndex::default(),
+            wait_queues: EphemeralSequentialIndex::default(),
             quotas: QuotaPaths::default(),
             digest: 0,
             data_size: 0,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::DataTree;
-use super::acl_table::AclKey;
-use super::body_allocator::BodyCellId;
+use super::acl_table::AclTableIndex;
+use super::body_allocator::ZnodeBodyCellId;
 use crate::wire::{Acl, EphemeralOwnerCodec, Stat, StatPersisted, Zxid};
 
 /// A stored znode, without its name and data. It is kept small because trees often have millions of znodes.
@@ -13,11 +13,11 @@ pub(super) struct StoredNode {
     czxid: Zxid,
     ctime: i64,
     /// Allocated only when needed, because most znodes are leaves that were never modified.
-    details: Option<Box<NodeDetails>>,
+    details: Option<Box<NodeStatAndChildren>>,
     pub(super) parent: u32,
     /// This node's index in its parent's child list.
     pub(super) position: u32,
-    pub(super) acl: AclKey,
+    pub(super) acl: AclTableIndex,
     data_length: u32,
     body_page: u32,
     body_cell: u8,
@@ -28,7 +28,7 @@ pub(super) struct StoredNode {
 
 /// The full stat and child list of a node that differs from a newly created persistent znode.
 #[derive(Debug, Default)]
-struct NodeDetails {
+struct NodeStatAndChildren {
     stat: StatPersisted,
     /// `None` until the node gets its first child.
     children: Option<Box<ChildList>>,
@@ -44,7 +44,7 @@ struct ChildList {
 
 impl StoredNode {
     /// Creates a node without a body. Call `set_body` before reading its name or data.
-    pub(super) fn new(parent: u32, acl: AclKey, stat: &StatPersisted, is_system: bool) -> Self {
+    pub(super) fn new(parent: u32, acl: AclTableIndex, stat: &StatPersisted, is_system: bool) -> Self {
         let mut node = StoredNode {
             czxid: stat.czxid,
             ctime: stat.ctime,
@@ -71,7 +71,7 @@ impl StoredNode {
         match &mut self.details {
             Some(details) => details.stat.clone_from(stat),
             None if *stat == initial_stat(stat.czxid, stat.ctime) => {}
-            None => self.details = Some(Box::new(NodeDetails { stat: stat.clone(), children: None })),
+            None => self.details = Some(Box::new(NodeStatAndChildren { stat: stat.clone(), children: None })),
         }
     }
 
@@ -80,12 +80,12 @@ impl StoredNode {
     }
 
     /// Returns the cell that holds the node's name and data.
-    pub(super) fn body(&self) -> BodyCellId {
-        BodyCellId { page: self.body_page, cell: self.body_cell }
+    pub(super) fn body(&self) -> ZnodeBodyCellId {
+        ZnodeBodyCellId { page: self.body_page, cell: self.body_cell }
     }
 
     /// Records the cell that holds the node's name and data, and the length of the data.
-    pub(super) fn set_body(&mut self, cell_id: BodyCellId, data: Option<&[u8]>) {
+    pub(super) fn set_body(&mut self, cell_id: ZnodeBodyCellId, data: Option<&[u8]>) {
         (self.body_page, self.body_cell) = (cell_id.page, cell_id.cell);
         (self.has_data, self.data_length) = (data.is_some(), data.map_or(0, |data| data.len() as u32));
     }
@@ -112,7 +112,7 @@ impl StoredNode {
         let (czxid, ctime) = (self.czxid, self.ctime);
         let details = self
             .details
-            .get_or_insert_with(|| Box::new(NodeDetails { stat: initial_stat(czxid, ctime), children: None }));
+            .get_or_insert_with(|| Box::new(NodeStatAndChildren { stat: initial_stat(czxid, ctime), children: None }));
         let children = details.children.get_or_insert_default();
         children.slots.push(slot);
         children.name_bytes += name.len();

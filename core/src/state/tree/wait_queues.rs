@@ -9,14 +9,14 @@ use super::node::{NodeKind, NodeRef, StoredNode};
 const SEQUENCE_DIGITS: usize = 10;
 
 #[derive(Debug, Default)]
-pub(super) struct WaitQueueIndex {
+pub(super) struct EphemeralSequentialIndex {
     /// The parent's slot, the creation zxid and the slot of each ephemeral sequential znode.
     entries: BTreeSet<(u32, i64, u32)>,
     /// The parents that have two entries or more.
     contended: BTreeSet<u32>,
 }
 
-impl WaitQueueIndex {
+impl EphemeralSequentialIndex {
     /// Indexes `node`, if it is ephemeral and its path ends in a sequence number.
     pub(super) fn add(&mut self, path: &str, node: &StoredNode, slot: u32) {
         if is_entry(path, node) {

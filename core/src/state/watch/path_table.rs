@@ -16,28 +16,28 @@ pub(super) struct HashedPath<'a> {
 
 /// A map from path to `V`. Hashes are stored, so growing the table does not read the paths.
 #[derive(Debug)]
-pub(super) struct PathTable<V>(HashTable<PathEntry<V>>);
+pub(super) struct WatchPathTable<V>(HashTable<WatchPathTableEntry<V>>);
 
 #[derive(Debug)]
-struct PathEntry<V> {
+struct WatchPathTableEntry<V> {
     hash: u64,
     path: Arc<str>,
     value: V,
 }
 
-impl<V> PathEntry<V> {
+impl<V> WatchPathTableEntry<V> {
     fn matches(&self, key: HashedPath<'_>) -> bool {
         self.hash == key.hash && *self.path == *key.path
     }
 }
 
-impl<V> Default for PathTable<V> {
+impl<V> Default for WatchPathTable<V> {
     fn default() -> Self {
-        PathTable(HashTable::new())
+        WatchPathTable(HashTable::new())
     }
 }
 
-impl<V> PathTable<V> {
+impl<V> WatchPathTable<V> {
     pub(super) fn get(&self, key: HashedPath<'_>) -> Option<&V> {
         self.0.find(key.hash, |entry| entry.matches(key)).map(|entry| &entry.value)
     }
@@ -49,7 +49,7 @@ impl<V> PathTable<V> {
 
     /// Inserts a path, which must not be in the table yet.
     pub(super) fn insert(&mut self, hash: u64, path: Arc<str>, value: V) {
-        self.0.insert_unique(hash, PathEntry { hash, path, value }, |entry| entry.hash);
+        self.0.insert_unique(hash, WatchPathTableEntry { hash, path, value }, |entry| entry.hash);
     }
 
     /// Removes a path and returns whether it was present. Shrinks the table if it is now mostly empty.
@@ -82,9 +82,9 @@ impl<V> PathTable<V> {
     }
 }
 
-/// The iterator of [`PathTable::into_paths`].
+/// The iterator of [`WatchPathTable::into_paths`].
 #[derive(Debug)]
-pub(super) struct IntoPaths<V>(hashbrown::hash_table::IntoIter<PathEntry<V>>);
+pub(super) struct IntoPaths<V>(hashbrown::hash_table::IntoIter<WatchPathTableEntry<V>>);
 
 impl<V> Iterator for IntoPaths<V> {
     type Item = (u64, Arc<str>);
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn distinguishes_paths_with_equal_hashes() {
-        let mut table = PathTable::default();
+        let mut table = WatchPathTable::default();
         for (number, path) in ["/a", "/b"].into_iter().enumerate() {
             table.insert(7, path.into(), number);
         }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn shrinks_after_removals() {
-        let mut table = PathTable::default();
+        let mut table = WatchPathTable::default();
         let paths: Vec<String> = (0..10_000).map(|number| format!("/{number}")).collect();
         for (hash, path) in (0..).zip(&paths) {
             table.insert(hash, path.as_str().into(), ());

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use super::budget::{WatchBudget, cost};
-use super::path_table::{HashedPath, IntoPaths, PathTable};
+use super::path_table::{HashedPath, IntoPaths, WatchPathTable};
 use super::watchers::PathWatchers;
 use super::{WatchBudgetKey, WatchEvent, WatchLimitExceeded, WatcherId};
 use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
@@ -42,7 +42,7 @@ const SHARDS: usize = 256;
 /// All watches on one server. Each path is stored once, regardless of the number of watchers.
 #[derive(Debug)]
 pub struct WatchTable {
-    paths: Vec<PathTable<PathWatchers>>,
+    paths: Vec<WatchPathTable<PathWatchers>>,
     hasher: FixedState,
     watchers: BTreeMap<WatcherId, WatcherState>,
     /// Closed connections, each with the paths that it still has watches on.
@@ -58,7 +58,7 @@ struct WatcherState {
     /// The client whose budget is charged, or `None` if this watcher has no limit.
     client: Option<WatchBudgetKey>,
     /// The watched paths, so that closing a connection does not need to scan all watches.
-    paths: PathTable<()>,
+    paths: WatchPathTable<()>,
     /// The total cost of `paths` in the budget.
     bytes: usize,
 }
@@ -73,7 +73,7 @@ impl WatchTable {
     /// Creates an empty table. `seed` seeds the path hash so that clients cannot choose paths that collide.
     pub fn with_seed(seed: u64) -> Self {
         WatchTable {
-            paths: (0..SHARDS).map(|_| PathTable::default()).collect(),
+            paths: (0..SHARDS).map(|_| WatchPathTable::default()).collect(),
             hasher: FixedState::with_seed(seed),
             watchers: BTreeMap::new(),
             detached: Vec::new(),
@@ -207,14 +207,14 @@ impl WatchTable {
 
     /// Returns whether there are no watches.
     pub fn is_empty(&self) -> bool {
-        debug_assert_eq!(self.len == 0, self.paths.iter().all(PathTable::is_empty));
+        debug_assert_eq!(self.len == 0, self.paths.iter().all(WatchPathTable::is_empty));
         self.len == 0
     }
 
     /// Returns each path that has data watches, with its watchers, in unspecified order. Used by the `wchs`, `wchc` and
     /// `wchp` four-letter words.
     pub fn data_watches(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = WatcherId>)> {
-        let paths = self.paths.iter().flat_map(PathTable::iter);
+        let paths = self.paths.iter().flat_map(WatchPathTable::iter);
         let with_data_watches = paths.filter(|(_, watchers)| watchers.with_mode(DATA_MODES).next().is_some());
         with_data_watches.map(|(path, watchers)| (path, watchers.with_mode(DATA_MODES)))
     }
@@ -522,7 +522,7 @@ mod tests {
                     3 => drop(table.clear(table.key(path), watcher, mode)),
                     _ => assert!(table.set(path, watcher, mode).is_ok()),
                 }
-                let all = table.paths.iter().flat_map(PathTable::iter).flat_map(|(_, watchers)| watchers.iter());
+                let all = table.paths.iter().flat_map(WatchPathTable::iter).flat_map(|(_, watchers)| watchers.iter());
                 assert_eq!(table.len(), all.map(|(_, modes)| watch_count(modes)).sum::<usize>());
             }
         }

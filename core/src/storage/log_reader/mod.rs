@@ -28,7 +28,7 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// An encoded transaction read from a log file.
 #[derive(Debug, Clone)]
-pub struct LogFileEntry {
+pub struct LogFileTxn {
     /// Zxid of the transaction.
     pub zxid: Zxid,
     /// The encoded header, transaction and digest. These are the same bytes as in the Zab proposal.
@@ -39,7 +39,7 @@ pub struct LogFileEntry {
     pub path: Arc<Path>,
 }
 
-impl LogFileEntry {
+impl LogFileTxn {
     /// Decodes the transaction.
     ///
     /// # Errors
@@ -143,7 +143,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Returns [`Error::Corrupt`] for invalid data other than a torn tail, or [`Error::Io`].
-    pub fn next_entry(&mut self) -> Result<Option<LogFileEntry>, Error> {
+    pub fn next_entry(&mut self) -> Result<Option<LogFileTxn>, Error> {
         let entry = self.next_checked(|record| (!record.checksum_ok).then_some("the checksum is wrong"))?;
         Ok(entry.map(|(entry, _)| entry))
     }
@@ -155,7 +155,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Same as [`LogReader::next_entry`].
-    pub fn next_unchecked(&mut self) -> Result<Option<(LogFileEntry, bool)>, Error> {
+    pub fn next_unchecked(&mut self) -> Result<Option<(LogFileTxn, bool)>, Error> {
         self.next_checked(|record| {
             let is_undecodable = !record.checksum_ok && TxnRecord::from_bytes(&record.bytes).is_err();
             is_undecodable.then_some("the checksum is wrong and the transaction cannot be decoded")
@@ -219,7 +219,7 @@ impl LogReader {
     fn next_checked(
         &mut self,
         reject: impl Fn(&RawRecord) -> Option<&'static str>,
-    ) -> Result<Option<(LogFileEntry, bool)>, Error> {
+    ) -> Result<Option<(LogFileTxn, bool)>, Error> {
         match self.try_next(&reject) {
             // If the file is still being written, the read buffer may hold stale zeros where there are now records.
             // Reread once before reporting corruption.
@@ -234,7 +234,7 @@ impl LogReader {
     fn try_next(
         &mut self,
         reject: impl Fn(&RawRecord) -> Option<&'static str>,
-    ) -> Result<Option<(LogFileEntry, bool)>, Error> {
+    ) -> Result<Option<(LogFileTxn, bool)>, Error> {
         if self.end.is_some() {
             return Ok(None);
         }
@@ -290,12 +290,12 @@ impl LogReader {
         Ok(())
     }
 
-    fn accept(&mut self, record: RawRecord) -> (LogFileEntry, bool) {
+    fn accept(&mut self, record: RawRecord) -> (LogFileTxn, bool) {
         let offset = self.offset;
         self.offset += record.length();
         let RawRecord { zxid, bytes, checksum_ok } = record;
         self.last = zxid;
-        (LogFileEntry { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
+        (LogFileTxn { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
     }
 
     fn read_header(&mut self) -> Result<(), Error> {

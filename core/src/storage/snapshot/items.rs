@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::body::END_MARKER;
 use crate::storage::Error;
-use crate::storage::stream_decoder::{ChecksumSource, StreamDecodeError, StreamDecoder};
+use crate::storage::stream_decoder::{ChecksumRead, StreamDecodeError, StreamDecoder};
 use crate::wire::{Acl, StatPersisted};
 
 /// One element of a snapshot. Sessions come first, then ACLs, then znodes.
@@ -68,7 +68,7 @@ impl SnapshotBodyDecoder {
     }
 
     /// Returns the next item, or `None` after the last znode.
-    pub(super) fn next<S: ChecksumSource>(
+    pub(super) fn next<S: ChecksumRead>(
         &mut self,
         input: &mut StreamDecoder<S>,
     ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
@@ -96,7 +96,7 @@ impl SnapshotBodyDecoder {
         }
     }
 
-    fn node<S: ChecksumSource>(
+    fn node<S: ChecksumRead>(
         &mut self,
         input: &mut StreamDecoder<S>,
     ) -> Result<Option<SnapshotItem>, StreamDecodeError> {

@@ -48,7 +48,7 @@ impl ElectionVote {
 
 /// A period in which a quorum takes part in elections but this member gets no leader, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-struct ElectionStall {
+struct ElectionStallPeriod {
     /// The time from which this member claims turns.
     claims_from_ms: u64,
     /// The last time at which a quorum was LOOKING.
@@ -57,7 +57,7 @@ struct ElectionStall {
 
 /// Evidence that a quorum has reached a winner that did not become the established leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::zab) enum JoinProgress {
+pub(in crate::zab) enum ElectionWinnerProgress {
     /// The winner has copied at least a part of a learner's more recent history.
     HistoryCopied,
     /// A quorum has accepted the winner's epoch, but has not finished syncing.
@@ -66,7 +66,7 @@ pub(in crate::zab) enum JoinProgress {
 
 /// An exception to the order in which members take turns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum FallbackPriority {
+enum ElectionFallbackPriority {
     #[default]
     Normal,
     /// This member loses to every plain vote, until a round has passed without a claim.
@@ -85,7 +85,7 @@ pub(super) struct ElectionFallback {
     finalize_ms: u64,
     /// The number of turns that produced no leader.
     failed_turns: u32,
-    stall: Option<ElectionStall>,
+    stall: Option<ElectionStallPeriod>,
     /// The voters whose last notification in this round said LOOKING.
     pub(super) looking: BTreeSet<ServerId>,
     /// The time since which a quorum has been LOOKING in this round.
@@ -94,7 +94,7 @@ pub(super) struct ElectionFallback {
     turn_since_ms: Option<u64>,
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
-    priority: FallbackPriority,
+    priority: ElectionFallbackPriority,
     /// The number of turns kept after an interrupted sync, since this member's last failure.
     sync_retries: u32,
     /// Whether the best vote of the previous round was a fallback vote.
@@ -109,7 +109,7 @@ impl ElectionFallback {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.failed_turns, self.failed_round, self.priority) = (0, 0, FallbackPriority::Normal);
+        (self.failed_turns, self.failed_round, self.priority) = (0, 0, ElectionFallbackPriority::Normal);
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
@@ -140,7 +140,7 @@ impl ElectionFallback {
             Some(stall) => stall.claims_from_ms,
             None => now_ms + self.plain_timeout_ms,
         };
-        self.stall = Some(ElectionStall { claims_from_ms, confirmed_ms: now_ms });
+        self.stall = Some(ElectionStallPeriod { claims_from_ms, confirmed_ms: now_ms });
     }
 
     pub(super) fn is_quorum_looking(&self) -> bool {
@@ -194,33 +194,34 @@ impl ElectionFallback {
     }
 
     fn stop_yielding_after(&mut self, vote: &ElectionVote) {
-        if self.priority == FallbackPriority::Yielding && !vote.is_claim() {
-            self.priority = FallbackPriority::Normal;
+        if self.priority == ElectionFallbackPriority::Yielding && !vote.is_claim() {
+            self.priority = ElectionFallbackPriority::Normal;
         }
     }
 
     /// Records that this member did not become leader with `vote`.
     pub(super) fn on_own_failure(&mut self, vote: &ElectionVote) {
         (self.failed_round, self.sync_retries) = (vote.round, 0);
-        self.priority = if vote.is_claim() { FallbackPriority::Yielding } else { FallbackPriority::Normal };
+        self.priority =
+            if vote.is_claim() { ElectionFallbackPriority::Yielding } else { ElectionFallbackPriority::Normal };
     }
 
     /// Makes this member lose the next round to any other candidate.
     pub(super) fn yield_turn(&mut self) {
-        self.priority = FallbackPriority::Yielding;
+        self.priority = ElectionFallbackPriority::Yielding;
     }
 
     /// Makes this member win the next round too, if its `progress` with `vote` justifies that. Returns whether it does.
-    pub(super) fn try_keep_turn(&mut self, vote: &ElectionVote, progress: JoinProgress) -> bool {
+    pub(super) fn try_keep_turn(&mut self, vote: &ElectionVote, progress: ElectionWinnerProgress) -> bool {
         match progress {
             // These retries need no limit, because each copy makes this member's history more recent.
-            JoinProgress::HistoryCopied => {}
-            JoinProgress::EpochAccepted if vote.is_fallback() && self.sync_retries < MAX_SYNC_RETRIES => {
+            ElectionWinnerProgress::HistoryCopied => {}
+            ElectionWinnerProgress::EpochAccepted if vote.is_fallback() && self.sync_retries < MAX_SYNC_RETRIES => {
                 self.sync_retries += 1;
             }
-            JoinProgress::EpochAccepted => return false,
+            ElectionWinnerProgress::EpochAccepted => return false,
         }
-        (self.priority, self.turn_since_ms) = (FallbackPriority::Resuming, None);
+        (self.priority, self.turn_since_ms) = (ElectionFallbackPriority::Resuming, None);
         true
     }
 
@@ -228,20 +229,22 @@ impl ElectionFallback {
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
-            (FallbackPriority::Resuming, _) => TOP_RANK + 1,
+            (ElectionFallbackPriority::Resuming, _) => TOP_RANK + 1,
             // If all members yield, the round goes to the member whose turn is next anyway.
-            (FallbackPriority::Yielding, _) => -1 - failed_round,
-            (FallbackPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => TOP_RANK - failed_round,
+            (ElectionFallbackPriority::Yielding, _) => -1 - failed_round,
+            (ElectionFallbackPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
+                TOP_RANK - failed_round
+            }
             // A member that sees no quorum cannot win, so it must not take a round from the members that yield.
-            (FallbackPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
-            (FallbackPriority::Normal, _) => 0,
+            (ElectionFallbackPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
+            (ElectionFallbackPriority::Normal, _) => 0,
         };
         steps * RANK_STEP
     }
 
     /// Returns the recorded election stall, unless it has expired. A stall expires when the time since a quorum was
     /// last LOOKING exceeds the longest time that a failed attempt to establish a leader can take.
-    fn ongoing_stall(&self, now_ms: u64) -> Option<ElectionStall> {
+    fn ongoing_stall(&self, now_ms: u64) -> Option<ElectionStallPeriod> {
         self.stall.filter(|stall| now_ms <= stall.confirmed_ms + self.max_timeout_ms + self.plain_timeout_ms)
     }
 }
@@ -309,7 +312,7 @@ mod tests {
     fn member_that_copied_history_outranks_all_claims_until_it_fails() {
         let mut fallback = stalled();
         fallback.finish_round(STALLED_MS, &vote(2, CLAIM));
-        assert!(fallback.try_keep_turn(&vote(2, CLAIM), JoinProgress::HistoryCopied));
+        assert!(fallback.try_keep_turn(&vote(2, CLAIM), ElectionWinnerProgress::HistoryCopied));
         fallback.abandon_round(60_000, &vote(2, CLAIM), true);
         let rank = fallback.rank(60_000);
         assert!(rank > CLAIM, "even if the copy outlasts the stall");
@@ -320,8 +323,11 @@ mod tests {
     #[test]
     fn interrupted_sync_keeps_the_turn_of_a_claim_a_few_times() {
         let mut fallback = stalled();
-        assert!(!fallback.try_keep_turn(&vote(2, 0), JoinProgress::EpochAccepted), "a plain winner has no turn");
-        let kept = [(); 4].map(|()| fallback.try_keep_turn(&vote(2, CLAIM), JoinProgress::EpochAccepted));
+        assert!(
+            !fallback.try_keep_turn(&vote(2, 0), ElectionWinnerProgress::EpochAccepted),
+            "a plain winner has no turn"
+        );
+        let kept = [(); 4].map(|()| fallback.try_keep_turn(&vote(2, CLAIM), ElectionWinnerProgress::EpochAccepted));
         assert_eq!(kept, [true, true, true, false]);
     }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fallback::ElectionFallback;
-pub(super) use fallback::{JoinProgress, epoch_in_vote};
+pub(super) use fallback::{ElectionWinnerProgress, epoch_in_vote};
 use monitor::{ElectionMonitor, StalledElectionReport};
 
 pub use monitor::MissingVotes;
@@ -75,7 +75,7 @@ struct SentVoteReply {
 
 /// Whether the elected server is known to lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LeaderStatus {
+enum ElectedLeaderConfirmation {
     Unknown,
     /// It was asked, and has not reported LEADING.
     Queried,
@@ -128,7 +128,7 @@ pub(super) struct FastLeaderElection {
     monitor: ElectionMonitor,
     fallback: ElectionFallback,
     began_ms: u64,
-    leader_status: LeaderStatus,
+    leader_status: ElectedLeaderConfirmation,
     /// A winner that this server could not reach, and the time until which it is not joined again.
     avoided: Option<(ElectionVote, u64)>,
     /// The successor for which a leader that steps down casts its first vote.
@@ -167,7 +167,7 @@ impl FastLeaderElection {
             monitor: ElectionMonitor::default(),
             fallback: ElectionFallback::new(config),
             began_ms: 0,
-            leader_status: LeaderStatus::Unknown,
+            leader_status: ElectedLeaderConfirmation::Unknown,
             avoided: None,
             nominee: None,
         }
@@ -420,7 +420,8 @@ impl FastLeaderElection {
     /// Ends the election. From now on, LOOKING peers receive `vote` as the reply.
     pub(super) fn finish(&mut self, now_ms: u64, vote: ElectionVote) {
         let leads = self.settled_votes.get(&vote.leader).is_some_and(|leader| leader.state == ServerState::Leading);
-        self.leader_status = if leads { LeaderStatus::Confirmed } else { LeaderStatus::Unknown };
+        self.leader_status =
+            if leads { ElectedLeaderConfirmation::Confirmed } else { ElectedLeaderConfirmation::Unknown };
         self.fallback.finish_round(now_ms, &vote);
         self.round = vote.round;
         self.vote = vote;
@@ -687,22 +688,23 @@ impl FastLeaderElection {
     }
 
     pub(super) fn is_leader_confirmed(&self) -> bool {
-        self.leader_status == LeaderStatus::Confirmed
+        self.leader_status == ElectedLeaderConfirmation::Confirmed
     }
 
     fn set_leader_confirmed(&mut self, is_confirmed: bool) {
         if is_confirmed != self.is_leader_confirmed() {
-            self.leader_status = if is_confirmed { LeaderStatus::Confirmed } else { LeaderStatus::Unknown };
+            self.leader_status =
+                if is_confirmed { ElectedLeaderConfirmation::Confirmed } else { ElectedLeaderConfirmation::Unknown };
         }
     }
 
     pub(super) fn should_query_leader(&self) -> bool {
-        self.leader_status == LeaderStatus::Unknown
+        self.leader_status == ElectedLeaderConfirmation::Unknown
     }
 
     /// Repeats this server's vote to the elected server, which replies with its state if its election has ended.
     pub(super) fn query_leader(&mut self, out: &mut VecDeque<ZabOutput>) {
-        self.leader_status = LeaderStatus::Queried;
+        self.leader_status = ElectedLeaderConfirmation::Queried;
         self.send_vote(self.vote.leader, ServerState::Looking, out);
     }
 
@@ -732,7 +734,7 @@ impl FastLeaderElection {
     }
 
     /// Records that this server's role ended before the leader was established.
-    pub(super) fn on_role_failed(&mut self, progress: Option<JoinProgress>, is_superseded: bool) {
+    pub(super) fn on_role_failed(&mut self, progress: Option<ElectionWinnerProgress>, is_superseded: bool) {
         if self.vote.leader != self.me {
             return;
         }

@@ -23,7 +23,7 @@ pub(super) struct LearnerFeed {
     pub(super) sent: Zxid,
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
     pub(super) last_commit_sent: Zxid,
-    inflight: InflightBytes,
+    inflight: LearnerInflightBytes,
     /// Whether a read of the on-disk log is in progress for this learner.
     pub(super) is_reading_log: bool,
     /// Replies held back until the commit of the paired zxid has been sent, in zxid order.
@@ -42,12 +42,12 @@ impl LearnerFeed {
 /// Bytes in flight to a learner. `marked` has one count per outstanding `Flush` request; `unmarked` counts the bytes
 /// sent since the last request.
 #[derive(Debug, Default)]
-struct InflightBytes {
+struct LearnerInflightBytes {
     unmarked: usize,
     marked: VecDeque<usize>,
 }
 
-impl InflightBytes {
+impl LearnerInflightBytes {
     fn is_full(&self, limit: usize) -> bool {
         self.unmarked + self.marked.iter().sum::<usize>() >= limit
     }
@@ -65,7 +65,7 @@ impl InflightBytes {
 }
 
 /// The leader state that every learner's feed needs.
-pub(super) struct FeedContext<'a> {
+pub(super) struct LearnerFeedContext<'a> {
     pub(super) epoch: u32,
     /// Whether the leader is established. Until then, its whole log is the history to sync.
     pub(super) is_established: bool,
@@ -89,8 +89,11 @@ impl Leader {
 
     /// Sends pending transactions and commits to one learner, up to its in-flight limit.
     pub(super) fn feed(&mut self, core: &mut PeerCore, link: LinkId) {
-        let context =
-            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        let context = LearnerFeedContext {
+            epoch: self.epoch,
+            is_established: self.is_established(),
+            designated: &self.designated,
+        };
         if let Some(learner) = self.learners.get_mut(&link) {
             learner.feed(core, link, &context);
         }
@@ -99,8 +102,11 @@ impl Leader {
 
     /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
     pub(super) fn feed_all(&mut self, core: &mut PeerCore) {
-        let context =
-            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        let context = LearnerFeedContext {
+            epoch: self.epoch,
+            is_established: self.is_established(),
+            designated: &self.designated,
+        };
         for (link, learner) in &mut self.learners {
             learner.feed(core, *link, &context);
         }
@@ -144,7 +150,7 @@ impl Leader {
 }
 
 impl LearnerHandler {
-    fn feed(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
+    fn feed(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         while self.is_fed() && !self.feed.is_reading_log {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
@@ -173,7 +179,7 @@ impl LearnerHandler {
 
     /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
     /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
-    fn send_new_leader_if_caught_up(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
+    fn send_new_leader_if_caught_up(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         let LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
         if until.is_none() && self.feed.sent >= core.log.base() {
             *until = Some(core.history_end(context.is_established));
@@ -188,7 +194,13 @@ impl LearnerHandler {
 
     /// Sends one transaction: as PROPOSAL and COMMIT during sync, as INFORM to an observer, or as PROPOSAL to a
     /// follower.
-    pub(super) fn send_entry(&mut self, core: &mut PeerCore, link: LinkId, entry: LogEntry, context: &FeedContext<'_>) {
+    pub(super) fn send_entry(
+        &mut self,
+        core: &mut PeerCore,
+        link: LinkId,
+        entry: LogEntry,
+        context: &LearnerFeedContext<'_>,
+    ) {
         let LogEntry { zxid, payload } = entry;
         let bytes = payload.len() + TXN_OVERHEAD_BYTES;
         self.feed.sent = zxid;
@@ -221,7 +233,7 @@ impl LearnerHandler {
 
     /// Sends a follower the commits for the proposals it has been sent. After the synced history, all proposals belong
     /// to the current epoch, so their zxids are contiguous.
-    fn send_commits(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
+    fn send_commits(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         let committed = self.feed.sent.min(core.log.delivered());
         while !self.observer && self.feed.last_commit_sent < committed {
             let last_commit_sent = self.feed.last_commit_sent;
@@ -266,7 +278,7 @@ mod tests {
 
     #[test]
     fn flush_is_outstanding_while_inflight_limit_is_reached() {
-        let (limit, mut inflight) = (100, InflightBytes::default());
+        let (limit, mut inflight) = (100, LearnerInflightBytes::default());
         assert!(!inflight.add(49, limit) && inflight.add(1, limit) && !inflight.is_full(limit));
         assert!(!inflight.add(49, limit) && !inflight.is_full(limit));
         assert!(inflight.add(1000, limit) && inflight.is_full(limit), "a single packet may exceed the limit");

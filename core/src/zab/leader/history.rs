@@ -2,7 +2,7 @@
 //! batches, each requested when the learner's in-flight limit allows. If the log cannot be used, the learner gets a
 //! snapshot.
 
-use super::feed::FeedContext;
+use super::feed::LearnerFeedContext;
 use super::synchronization::TOO_MANY_SYNCS;
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
@@ -44,8 +44,11 @@ impl Leader {
         mut entries: Vec<LogEntry>,
     ) {
         let zxid = core.history_end(self.is_established());
-        let context =
-            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        let context = LearnerFeedContext {
+            epoch: self.epoch,
+            is_established: self.is_established(),
+            designated: &self.designated,
+        };
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
         let starts_with_shared = entries.first().is_some_and(|first| first.zxid == learner.feed.sent);
         let fingerprint = starts_with_shared.then(|| entries.remove(0).fingerprint());

@@ -29,7 +29,7 @@ use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use digests::DigestRounds;
 use feed::LearnerFeed;
-use read_index::{LearnerPings, ReadIndex};
+use read_index::{LearnerPings, ReadIndexQueue};
 use transfer::LeadershipTransfer;
 
 pub use liveness::{LearnerProgress, LearnerStats};
@@ -168,7 +168,7 @@ pub(super) struct Leader {
     handover: Option<ServerId>,
     /// The transfer of leadership that an operator has requested.
     transfer: Option<LeadershipTransfer>,
-    reads: ReadIndex,
+    reads: ReadIndexQueue,
     /// Before the leader is established: the time since which the connected voters have not been a quorum.
     quorum_missing_since_ms: Option<u64>,
     /// While the disk backlog is full: a proposal that is not durable locally, and the time since which it has been
@@ -206,7 +206,7 @@ impl Leader {
             had_quorum_ms: now_ms,
             handover: None,
             transfer: None,
-            reads: ReadIndex::default(),
+            reads: ReadIndexQueue::default(),
             quorum_missing_since_ms: None,
             disk_lag: None,
             delays_unprotecting_learners: false,

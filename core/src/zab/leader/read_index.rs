@@ -1,4 +1,4 @@
-//! Confirms leadership before a `sync` or a probe is answered, like `ReadIndex` in Raft. No clock is involved.
+//! Confirms leadership before a `sync` or a probe is answered, like `ReadIndexQueue` in Raft. No clock is involved.
 //!
 //! A request is confirmed once a quorum has responded to something that the leader sent after the request arrived: a
 //! PING or a proposal. A member responds only while it is in this epoch, so no later leader had been established when
@@ -34,7 +34,7 @@ struct PendingRead {
 
 /// The leader's unanswered requests, numbered from 1 in order of arrival.
 #[derive(Debug, Default)]
-pub(super) struct ReadIndex {
+pub(super) struct ReadIndexQueue {
     last_number: u64,
     unconfirmed: VecDeque<PendingRead>,
     /// The newest request that each follower has confirmed.
@@ -43,7 +43,7 @@ pub(super) struct ReadIndex {
     local_syncs: VecDeque<Zxid>,
 }
 
-impl ReadIndex {
+impl ReadIndexQueue {
     pub(super) fn unconfirmed_forwarded_syncs(&self) -> usize {
         self.unconfirmed.iter().filter(|read| matches!(read.request, ReadIndexRequest::Sync(Some(_)))).count()
     }

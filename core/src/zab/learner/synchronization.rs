@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::{HistoryTransfer, Learner, LearnerStage, PendingAck};
+use super::{Learner, LearnerStage, LearnerToLeaderSync, PendingAck};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -40,9 +40,9 @@ impl Learner {
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
             }
             ZabPacket::AckEpoch { zxid, .. }
-                if self.transfer == HistoryTransfer::Offered && core.epochs.has_history() =>
+                if self.transfer == LearnerToLeaderSync::Offered && core.epochs.has_history() =>
             {
-                self.transfer = HistoryTransfer::Requested { last: zxid };
+                self.transfer = LearnerToLeaderSync::Requested { last: zxid };
             }
             _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }

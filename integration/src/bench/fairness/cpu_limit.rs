@@ -13,7 +13,7 @@ const HALF_PERIOD: Duration = Duration::from_millis(10);
 
 /// A limit that is lifted on drop.
 #[derive(Debug)]
-pub(super) enum HalfCpuLimit {
+pub(super) enum ServerCpuLimitGuard {
     /// A cgroup below this program's own, with a quota of 50 ms in every 100 ms.
     Cgroup { folder: PathBuf, pid: u32 },
     /// A thread that alternates `SIGSTOP` and `SIGCONT` until it receives a message. Between them, the process may use
@@ -21,7 +21,7 @@ pub(super) enum HalfCpuLimit {
     DutyCycle { stop: mpsc::Sender<()>, thread: Option<JoinHandle<()>> },
 }
 
-impl HalfCpuLimit {
+impl ServerCpuLimitGuard {
     pub(super) fn apply(pid: u32) -> io::Result<Self> {
         if let Ok(limit) = Self::by_cgroup(pid) {
             return Ok(limit);
@@ -37,14 +37,14 @@ impl HalfCpuLimit {
                 let _ = kill_process(pid, Signal::CONT);
             }
         });
-        Ok(HalfCpuLimit::DutyCycle { stop, thread: Some(thread) })
+        Ok(ServerCpuLimitGuard::DutyCycle { stop, thread: Some(thread) })
     }
 
     /// Returns the name of the mechanism, for the report.
     pub(super) fn name(&self) -> &'static str {
         match self {
-            HalfCpuLimit::Cgroup { .. } => "a cgroup",
-            HalfCpuLimit::DutyCycle { .. } => "SIGSTOP and SIGCONT",
+            ServerCpuLimitGuard::Cgroup { .. } => "a cgroup",
+            ServerCpuLimitGuard::DutyCycle { .. } => "SIGSTOP and SIGCONT",
         }
     }
 
@@ -61,7 +61,7 @@ impl HalfCpuLimit {
         };
         let folder = PathBuf::from(parent).join(format!("menagerie-{pid}"));
         fs::create_dir(&folder)?;
-        let limit = HalfCpuLimit::Cgroup { folder: folder.clone(), pid };
+        let limit = ServerCpuLimitGuard::Cgroup { folder: folder.clone(), pid };
         // Reading fails if the folder is not a cgroup with the CPU controller.
         fs::read(folder.join(file))?;
         fs::write(folder.join(file), quota)?;
@@ -70,15 +70,15 @@ impl HalfCpuLimit {
     }
 }
 
-impl Drop for HalfCpuLimit {
+impl Drop for ServerCpuLimitGuard {
     fn drop(&mut self) {
         // These steps fail if the process has exited or was never moved.
         match self {
-            HalfCpuLimit::Cgroup { folder, pid } => {
+            ServerCpuLimitGuard::Cgroup { folder, pid } => {
                 let _ = fs::write(folder.with_file_name("cgroup.procs"), pid.to_string());
                 let _ = fs::remove_dir(folder);
             }
-            HalfCpuLimit::DutyCycle { stop, thread } => {
+            ServerCpuLimitGuard::DutyCycle { stop, thread } => {
                 let _ = stop.send(());
                 let _ = thread.take().map(JoinHandle::join);
             }

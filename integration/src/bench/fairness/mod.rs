@@ -16,7 +16,7 @@ use crate::harness::peer_proxy::QuorumPortProxy;
 use crate::harness::raw::RawConnection;
 use crate::harness::software::ServerSoftware;
 use clients::{GreedyLoad, PoliteWrites, ReaderHerd, SESSION_TIMEOUT_MS};
-use cpu_limit::HalfCpuLimit;
+use cpu_limit::ServerCpuLimitGuard;
 
 /// The targets: a polite client's p99 beside a greedy client as a multiple of its p99 alone, the slowest write during
 /// the reader herd, and the round trips for the pipelined pairs.
@@ -70,14 +70,14 @@ pub struct FairnessOptions {
 }
 
 /// One figure of one round, and the highest value that meets its target.
-struct Figure {
+struct FairnessMeasurement {
     name: String,
     value: f64,
     target: Option<f64>,
 }
 
-fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> Figure {
-    Figure { name: name.into(), value, target }
+fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> FairnessMeasurement {
+    FairnessMeasurement { name: name.into(), value, target }
 }
 
 /// Runs each scenario on `servers` in alternating rounds, and prints the medians and ranges. Returns true if the
@@ -91,7 +91,7 @@ pub fn run(options: &FairnessOptions, servers: &[(&str, ServerSoftware)]) -> Tes
     for scenario in selected(&options.scenarios) {
         let mut fixtures = Vec::new();
         for (_, software) in servers {
-            fixtures.push((Fixture::start(software, scenario, options)?, Vec::new()));
+            fixtures.push((FairnessFixture::start(software, scenario, options)?, Vec::new()));
         }
         for _ in 0..options.rounds {
             for (fixture, rounds) in &mut fixtures {
@@ -116,9 +116,9 @@ fn selected<T: ValueEnum>(chosen: &[T]) -> Vec<T> {
 }
 
 /// Prints one line per figure. Returns true if all medians meet their targets.
-fn print_figures(rounds: &[Vec<Figure>]) -> bool {
+fn print_figures(rounds: &[Vec<FairnessMeasurement>]) -> bool {
     let mut all_met = true;
-    for (index, Figure { name, target, .. }) in rounds.first().into_iter().flatten().enumerate() {
+    for (index, FairnessMeasurement { name, target, .. }) in rounds.first().into_iter().flatten().enumerate() {
         let mut values: Vec<f64> = rounds.iter().map(|round| round[index].value).collect();
         values.sort_by(f64::total_cmp);
         let (min, median, max) = (values[0], values[values.len() / 2], values[values.len() - 1]);
@@ -144,19 +144,19 @@ pub fn add_distance(ensemble: &mut ProcessEnsemble, round_trip: Duration) -> Tes
 }
 
 /// Three members with the benchmark's znodes.
-struct Fixture {
+struct FairnessFixture {
     ensemble: ProcessEnsemble,
     distant: Option<(u16, QuorumPortProxy)>,
 }
 
-impl Fixture {
+impl FairnessFixture {
     fn start(software: &ServerSoftware, scenario: FairnessScenario, options: &FairnessOptions) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(software)?.default_ticks();
         let mut ensemble = builder.set("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string()).start()?;
         let is_distant = scenario == FairnessScenario::Distant;
         clients::create_znodes(ensemble.member(1).spec().client, if is_distant { 0 } else { options.children })?;
         let distant = is_distant.then(|| add_distance(&mut ensemble, ROUND_TRIP)).transpose()?;
-        Ok(Fixture { ensemble, distant })
+        Ok(FairnessFixture { ensemble, distant })
     }
 
     /// Returns the client ports of the leader and of a follower.
@@ -165,7 +165,7 @@ impl Fixture {
         Ok((self.ensemble.member(leader).spec().client, self.ensemble.member(follower).spec().client))
     }
 
-    fn greedy_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<Figure>> {
+    fn greedy_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<FairnessMeasurement>> {
         let (leader, follower) = self.ports()?;
         let greedy_port = if options.greedy_on_follower { follower } else { leader };
         let duration = Duration::from_millis(options.measure_ms);
@@ -197,11 +197,11 @@ impl Fixture {
         Ok(figures)
     }
 
-    fn herd_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<Figure>> {
+    fn herd_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<FairnessMeasurement>> {
         let (ports, epoch) = (self.ports()?, self.ensemble.latest_epoch());
         let herd = ReaderHerd::connect(ports.0, options.readers)?;
         let leader = self.ensemble.wait_for_leader()?;
-        let limit = HalfCpuLimit::apply(self.ensemble.member(leader).pid().ok_or("the leader has exited")?)?;
+        let limit = ServerCpuLimitGuard::apply(self.ensemble.member(leader).pid().ok_or("the leader has exited")?)?;
         let (is_done, think_time) = (AtomicBool::new(false), Duration::from_millis(options.think_ms));
         let write = |port| PoliteWrites::measure(port, think_time, || is_done.load(Ordering::Relaxed));
         let (on_leader, on_follower, listed, took) = thread::scope(|scope| {
@@ -227,7 +227,7 @@ impl Fixture {
         ])
     }
 
-    fn distant_round(&self) -> TestResult<Vec<Figure>> {
+    fn distant_round(&self) -> TestResult<Vec<FairnessMeasurement>> {
         let (port, _) = self.distant.as_ref().ok_or("no follower is distant")?;
         let mut connection = RawConnection::with_session(*port, SESSION_TIMEOUT_MS)?;
         let mut round_trips = |pairs| -> TestResult<f64> {

@@ -51,12 +51,12 @@ struct MeasuredSystem {
     /// Each number of tasks that the system runs, with its rounds.
     backlogs: Vec<(usize, Vec<BacklogRound>)>,
     /// The median idle latency of each round, in milliseconds.
-    latencies: Samples,
+    latencies: BenchRoundValues,
 }
 
 /// One value for each round.
 #[derive(Debug, Default)]
-struct Samples(Vec<f64>);
+struct BenchRoundValues(Vec<f64>);
 
 /// Runs the benchmark, and prints the measurements and their comparison with the targets.
 ///
@@ -102,7 +102,7 @@ fn check_targets(
     baseline: Option<&MeasuredSystem>,
 ) -> usize {
     let mut missed = 0;
-    let mut check = |name: String, samples: Samples, target: &str, limit: f64| {
+    let mut check = |name: String, samples: BenchRoundValues, target: &str, limit: f64| {
         let is_met = if target == ">=" { samples.median() >= limit } else { samples.median() <= limit };
         println!("  {name:<44}{samples:.2}  {target} {limit}  {}", if is_met { "met" } else { "MISSED" });
         missed += usize::from(!is_met);
@@ -164,11 +164,11 @@ impl MeasuredSystem {
             system.run_backlog(WARM_UP_TASKS)?;
         }
         let backlogs = backlogs.iter().map(|tasks| (*tasks, Vec::new())).collect();
-        Ok(MeasuredSystem { name, system, backlogs, latencies: Samples::default() })
+        Ok(MeasuredSystem { name, system, backlogs, latencies: BenchRoundValues::default() })
     }
 
     fn measure_latency(&mut self, tasks: usize) -> TestResult {
-        self.latencies.0.push(Samples(self.system.idle_latencies(tasks)?).median());
+        self.latencies.0.push(BenchRoundValues(self.system.idle_latencies(tasks)?).median());
         Ok(())
     }
 
@@ -179,9 +179,9 @@ impl MeasuredSystem {
         Ok(())
     }
 
-    fn samples(&self, backlog: usize, metric: Metric) -> Samples {
+    fn samples(&self, backlog: usize, metric: Metric) -> BenchRoundValues {
         let (tasks, rounds) = &self.backlogs[backlog];
-        Samples(rounds.iter().map(|round| metric(*tasks as f64, round)).collect())
+        BenchRoundValues(rounds.iter().map(|round| metric(*tasks as f64, round)).collect())
     }
 
     fn print(&self) {
@@ -195,7 +195,7 @@ impl MeasuredSystem {
     }
 }
 
-impl Samples {
+impl BenchRoundValues {
     /// Returns NaN if there are no values, which meets no target.
     fn median(&self) -> f64 {
         let mut sorted = self.0.clone();
@@ -204,13 +204,13 @@ impl Samples {
         f64::midpoint(at(sorted.len().saturating_sub(1) / 2), at(sorted.len() / 2))
     }
 
-    fn divided_by(&self, other: &Samples) -> Samples {
-        Samples(self.0.iter().zip(&other.0).map(|(value, divisor)| value / divisor).collect())
+    fn divided_by(&self, other: &BenchRoundValues) -> BenchRoundValues {
+        BenchRoundValues(self.0.iter().zip(&other.0).map(|(value, divisor)| value / divisor).collect())
     }
 }
 
 /// Prints the median, the minimum and the maximum with the formatter's precision.
-impl fmt::Display for Samples {
+impl fmt::Display for BenchRoundValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = f.precision().unwrap_or(0);
         let [min, max] = [f64::min, f64::max].map(|pick| self.0.iter().copied().fold(f64::NAN, pick));

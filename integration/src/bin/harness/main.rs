@@ -60,7 +60,7 @@ enum HarnessCommand {
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest alarm
     Rejoin(rejoin::RejoinArgs),
     /// Increment a file under `menagerie-run lock` while servers and runners fail (needs network namespaces)
-    RunChaos(run_chaos::RunChaosArgs),
+    RunChaos(run_chaos::RunnerChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::SideBySideArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report
@@ -72,7 +72,7 @@ enum HarnessCommand {
     /// Measure master-worker's throughput, cost per task and idle latency, beside Celery on Redis
     TaskRate(tasks::TaskRateOptions),
     /// Measure the cost of giving a session a dedicated thread
-    ThreadCost(thread_cost::ThreadCostArgs),
+    ThreadCost(thread_cost::SessionThreadCostArgs),
     /// Compare the CPU and memory cost of mutual TLS in Menagerie and ZooKeeper
     TlsCost(tls_cost::TlsCostArgs),
 
@@ -87,7 +87,7 @@ enum HarnessCommand {
     #[command(hide = true)]
     RecipePeer(recipe_peer::RecipePeerArgs),
     #[command(hide = true)]
-    TaskChaosPeer(chaos_peer::ChaosPeerArgs),
+    TaskChaosPeer(chaos_peer::TaskChaosProcessArgs),
     #[command(hide = true)]
     TaskPeer(tasks::peer::TaskPeerArgs),
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_integration::TestResult;
-use menagerie_integration::interop::frameworks::journal::{JournalEvent, JournalWriter};
+use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalWriter};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::semaphore::SemaphoreLimit;
@@ -44,7 +44,7 @@ enum PeerRecipe {
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePeerArgs) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
-    let peer = RecipePeer { client: client.clone(), journal: JournalWriter::open(&folder)?, folder, name };
+    let peer = RecipePeer { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
     match recipe {
         PeerRecipe::Lock => peer.lock().await?,
         PeerRecipe::Rw => peer.readers_and_writers().await?,
@@ -60,7 +60,7 @@ pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePe
 
 struct RecipePeer {
     client: Client,
-    journal: JournalWriter,
+    journal: InteropJournalWriter,
     folder: PathBuf,
     name: String,
 }
@@ -72,8 +72,8 @@ impl RecipePeer {
             let held = lock.acquire().await?;
             self.critical_section("-", &held).await?;
             held.release().await?;
-            self.write(JournalEvent::Adding, "-", 0)?;
-            self.write(JournalEvent::Added, "-", counter.add(1).await?.post)?;
+            self.write(InteropJournalEvent::Adding, "-", 0)?;
+            self.write(InteropJournalEvent::Added, "-", counter.add(1).await?.post)?;
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ impl RecipePeer {
             if !self.is_stopped() && queue.len().await? < MAX_ITEMS {
                 let item = format!("{}/{number}", self.name);
                 queue.put(&item).await?;
-                self.write(JournalEvent::Put, &item, 0)?;
+                self.write(InteropJournalEvent::Put, &item, 0)?;
                 number += 1;
             }
             let Ok(delivery) = tokio::time::timeout(TAKE_TIMEOUT, queue.take()).await else { continue };
@@ -137,7 +137,7 @@ impl RecipePeer {
             let item = delivery.payload().clone();
             self.critical_section(&item, &delivery).await?;
             delivery.ack().await?;
-            self.write(JournalEvent::Acked, &item, 0)?;
+            self.write(InteropJournalEvent::Acked, &item, 0)?;
         }
         let dead = queue.dead_letters().await?;
         if dead.is_empty() { Ok(()) } else { Err(format!("unexpected dead letters: {dead:?}").into()) }
@@ -151,14 +151,14 @@ impl RecipePeer {
         let (mut seen, mut number) = (BTreeMap::new(), 0);
         while !self.is_stopped() {
             let registration = registry.register(self.next_instance(&mut number)?).await?;
-            self.write(JournalEvent::Begin, "-", 0)?;
+            self.write(InteropJournalEvent::Begin, "-", 0)?;
             for _ in 0..UPDATES_PER_REGISTRATION {
                 let next = self.next_instance(&mut number)?;
                 registration.update(|instance| *instance = next).await?;
                 self.pause_or_freeze("-").await?;
                 self.record_changes(&resolver, &mut seen)?;
             }
-            self.write(JournalEvent::End, "-", 0)?;
+            self.write(InteropJournalEvent::End, "-", 0)?;
             registration.unregister().await?;
         }
         Ok(())
@@ -168,7 +168,7 @@ impl RecipePeer {
     fn next_instance(&self, number: &mut i64) -> TestResult<ServiceInstance<String>> {
         *number += 1;
         let port = 1 + (*number % 1000) as u16;
-        self.write(JournalEvent::Put, &format!("{}/{number}", self.name), port.into())?;
+        self.write(InteropJournalEvent::Put, &format!("{}/{number}", self.name), port.into())?;
         let instance = ServiceInstance::new(SERVICE).id(&self.name).address("127.0.0.1").port(port);
         Ok(instance.payload(number.to_string()))
     }
@@ -180,12 +180,12 @@ impl RecipePeer {
             let payload = instance.payload.clone().ok_or("service instance has no payload")?;
             if instance.id != self.name && seen.get(&instance.id) != Some(&payload) {
                 let port = instance.port.ok_or("service instance has no port")?;
-                self.write(JournalEvent::Seen, &format!("{}/{payload}", instance.id), port.into())?;
+                self.write(InteropJournalEvent::Seen, &format!("{}/{payload}", instance.id), port.into())?;
             }
             now.insert(instance.id.clone(), payload);
         }
         for id in seen.keys().filter(|id| **id != self.name && !now.contains_key(*id)) {
-            self.write(JournalEvent::Gone, id, 0)?;
+            self.write(InteropJournalEvent::Gone, id, 0)?;
         }
         *seen = now;
         Ok(())
@@ -193,12 +193,12 @@ impl RecipePeer {
 
     /// Runs the critical section and records its start and end in the journal. Fails if `held` was lost meanwhile.
     async fn critical_section(&self, subject: &str, held: &HeldResource) -> TestResult {
-        self.write(JournalEvent::Begin, subject, held.token().number())?;
+        self.write(InteropJournalEvent::Begin, subject, held.token().number())?;
         self.pause_or_freeze(subject).await?;
         if let Some(loss) = held.lost().loss() {
             return Err(format!("lost {}: {loss}", held.path()).into());
         }
-        self.write(JournalEvent::End, subject, 0)
+        self.write(InteropJournalEvent::End, subject, 0)
     }
 
     /// Sleeps briefly to widen the race window. If the test has created this process's `freeze-NAME` file, never
@@ -207,7 +207,7 @@ impl RecipePeer {
         const DELAY: Duration = Duration::from_millis(1);
         tokio::time::sleep(DELAY).await;
         if self.folder.join(format!("freeze-{}", self.name)).exists() {
-            self.write(JournalEvent::Frozen, subject, 0)?;
+            self.write(InteropJournalEvent::Frozen, subject, 0)?;
             loop {
                 tokio::time::sleep(DELAY).await;
             }
@@ -219,7 +219,7 @@ impl RecipePeer {
         self.folder.join("stop").exists()
     }
 
-    fn write(&self, event: JournalEvent, subject: &str, number: i64) -> TestResult {
+    fn write(&self, event: InteropJournalEvent, subject: &str, number: i64) -> TestResult {
         Ok(self.journal.write(event, &self.name, subject, number)?)
     }
 }

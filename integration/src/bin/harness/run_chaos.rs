@@ -41,7 +41,7 @@ fi
 "#;
 
 #[derive(clap::Args)]
-pub(crate) struct RunChaosArgs {
+pub(crate) struct RunnerChaosArgs {
     /// The minimum duration; each kind of fault is injected at least once
     #[arg(long, default_value_t = 120)]
     seconds: u64,
@@ -57,7 +57,7 @@ pub(crate) struct RunChaosArgs {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum RunnerChaosFault {
     KillRunner,
     PauseRunner,
     KillServer,
@@ -65,10 +65,15 @@ enum Fault {
     PartitionServer,
 }
 
-const FAULTS: [Fault; 5] =
-    [Fault::KillRunner, Fault::PauseRunner, Fault::KillServer, Fault::PauseServer, Fault::PartitionServer];
+const FAULTS: [RunnerChaosFault; 5] = [
+    RunnerChaosFault::KillRunner,
+    RunnerChaosFault::PauseRunner,
+    RunnerChaosFault::KillServer,
+    RunnerChaosFault::PauseServer,
+    RunnerChaosFault::PartitionServer,
+];
 
-pub(crate) fn run(args: &RunChaosArgs) -> TestResult {
+pub(crate) fn run(args: &RunnerChaosArgs) -> TestResult {
     let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
     let Some(software) = software else { return Ok(()) };
     let program = binary::menagerie_run()?;
@@ -157,19 +162,19 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
         let id = i64::from(member);
         match fault {
             // On a slow machine, the runner may already have given up.
-            Fault::KillRunner => drop(process::signal(runner, "KILL")),
-            Fault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
-            Fault::KillServer => ensemble.member_mut(id).kill9()?,
-            Fault::PauseServer => ensemble.member(id).pause()?,
-            Fault::PartitionServer => network::isolate(member, MEMBERS)?,
+            RunnerChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
+            RunnerChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
+            RunnerChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
+            RunnerChaosFault::PauseServer => ensemble.member(id).pause()?,
+            RunnerChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
         }
         thread::sleep(FAULT_DURATION);
         match fault {
-            Fault::KillRunner => {}
-            Fault::PauseRunner => drop(process::signal(runner, "CONT")),
-            Fault::KillServer => ensemble.member_mut(id).start()?,
-            Fault::PauseServer => ensemble.member(id).resume()?,
-            Fault::PartitionServer => network::heal()?,
+            RunnerChaosFault::KillRunner => {}
+            RunnerChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
+            RunnerChaosFault::KillServer => ensemble.member_mut(id).start()?,
+            RunnerChaosFault::PauseServer => ensemble.member(id).resume()?,
+            RunnerChaosFault::PartitionServer => network::heal()?,
         }
         fs::remove_file(home.join("holder"))?;
         ensemble.wait_until_all_serve()?;

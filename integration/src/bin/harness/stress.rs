@@ -1,7 +1,7 @@
 //! `harness stress`: runs one overload or stall scenario and prints its results next to the targets.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::stress::{self, StressScenario, StressTarget, idle_sessions};
+use menagerie_integration::faults::stress::{self, StressScenario, StressedServerSoftware, idle_sessions};
 use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -27,7 +27,7 @@ pub(crate) async fn run(args: &StressArgs) -> TestResult {
     };
     let Some(software) = software else { return Ok(()) };
     let name = software.name();
-    let report = stress::run(&args.scenario, &StressTarget(software)).await?;
+    let report = stress::run(&args.scenario, &StressedServerSoftware(software)).await?;
     println!("{name}: {report}");
     if report.all_met() { Ok(()) } else { Err("a target was missed".into()) }
 }

@@ -32,7 +32,7 @@ pub(super) struct TlsAttackTarget {
     tls13: Arc<ClientConfig>,
 }
 
-struct HostileTlsPeer<'a> {
+struct HostileTlsClient<'a> {
     target: &'a TlsAttackTarget,
     from: SocketAddr,
     rng: fastrand::Rng,
@@ -52,7 +52,7 @@ impl TlsAttackTarget {
     /// Runs one hostile peer until `stop` is set. Returns the number of sends and the number of connections opened.
     pub(super) fn misbehave(&self, number: u8, seed: u64, stop: &AtomicBool) -> TestResult<(u64, u64)> {
         let (from, rng) = (([127, 0, 0, 2 + number], 0).into(), fastrand::Rng::with_seed(seed));
-        let mut peer = HostileTlsPeer { target: self, from, rng, sent: 0, opened: 0 };
+        let mut peer = HostileTlsClient { target: self, from, rng, sent: 0, opened: 0 };
         let mut until = Instant::now();
         loop {
             until += PHASE_DURATION;
@@ -73,7 +73,7 @@ impl TlsAttackTarget {
     }
 }
 
-impl HostileTlsPeer<'_> {
+impl HostileTlsClient<'_> {
     /// Holds connections open in the handshake. They send nothing, part of a `ClientHello`, only a `ClientHello`, or a
     /// `ClientHello` one byte at a time.
     fn hold_connections(&mut self, until: Instant) -> TestResult {

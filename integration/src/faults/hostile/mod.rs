@@ -18,7 +18,7 @@ use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 use crate::harness::tls_server::TlsServer;
 use crate::harness::{four_letter, process};
-use peer::HostilePeer;
+use peer::HostilePlaintextClient;
 
 /// Extra `zoo.cfg` settings of the server.
 const SETTINGS: [(&str, &str); 2] = [("maxSessionTimeout", "60000"), ("preAllocSize", "1024")];
@@ -71,7 +71,7 @@ impl HostileInputTest {
             .collect();
         let port = server.port();
         self.run_peers(&mut server, clients, |number, stop| {
-            let mut peer = HostilePeer::new(port, self.seed_of(number));
+            let mut peer = HostilePlaintextClient::new(port, self.seed_of(number));
             while !stop.load(Ordering::Relaxed) {
                 peer.misbehave();
             }

@@ -18,7 +18,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_STALLED_CONNECTIONS: usize = 20;
 
 /// A hostile peer and the connections that it has left open.
-pub(super) struct HostilePeer {
+pub(super) struct HostilePlaintextClient {
     port: u16,
     rng: Rng,
     stalled: Vec<RawConnection>,
@@ -28,9 +28,9 @@ pub(super) struct HostilePeer {
     pub(super) opened: u64,
 }
 
-impl HostilePeer {
+impl HostilePlaintextClient {
     pub(super) fn new(port: u16, seed: u64) -> Self {
-        HostilePeer { port, rng: Rng::with_seed(seed), stalled: Vec::new(), sent: 0, opened: 0 }
+        HostilePlaintextClient { port, rng: Rng::with_seed(seed), stalled: Vec::new(), sent: 0, opened: 0 }
     }
 
     /// Opens a connection and performs one random protocol violation. Errors are ignored: the server is expected to

@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use super::recipe_clients;
-use crate::scenarios::history::{HistoryEvent, HistoryLine};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 use crate::{check, scenarios};
 
 /// The histories of a soak test, which are the input of the checkers.
 #[derive(Clone, Debug)]
 pub struct SoakHistory {
     /// The raw clients' logs and the committed transactions.
-    pub service: check::ServiceHistory,
+    pub service: check::ConsistencyCheckHistory,
     /// The history of the recipe clients.
     pub recipes: scenarios::check::RecipeHistory,
 }
@@ -28,8 +28,11 @@ impl SoakHistory {
     /// Records a stall of the whole machine as a pause of the members. The checker then shortens the overlapping holds,
     /// because a lock guard's deadline does not account for a member that resumes with stale state.
     pub fn record_stall(&mut self, stall: &Range<i64>) {
-        let line = |at, event| HistoryLine { at, client: "soak".to_owned(), subject: "machine".to_owned(), event };
-        self.recipes.lines.extend([line(stall.start, HistoryEvent::Paused), line(stall.end, HistoryEvent::Resumed)]);
+        let line =
+            |at, event| RecipeHistoryLine { at, client: "soak".to_owned(), subject: "machine".to_owned(), event };
+        self.recipes
+            .lines
+            .extend([line(stall.start, RecipeHistoryEvent::Paused), line(stall.end, RecipeHistoryEvent::Resumed)]);
     }
 
     /// Runs all checkers.
@@ -52,7 +55,7 @@ impl SoakHistory {
                 Err(violation) => violations.push(violation.to_string()),
             }
         }
-        let error = self.recipes.lines.iter().find(|line| matches!(line.event, HistoryEvent::Violation(_)));
+        let error = self.recipes.lines.iter().find(|line| matches!(line.event, RecipeHistoryEvent::Violation(_)));
         violations.extend(error.map(|line| format!("a recipe returned an unexpected error: {line}")));
         SoakVerdict { passed, violations }
     }

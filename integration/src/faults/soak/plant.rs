@@ -6,8 +6,8 @@ use menagerie_core::wire::txn::Txn;
 
 use super::history::SoakHistory;
 use super::recipe_clients::LONG_LOCK;
-use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, ServiceHistory};
-use crate::scenarios::history::{HistoryEvent, HistoryLine};
+use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, ConsistencyCheckHistory};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A kind of violation to plant in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -53,7 +53,7 @@ fn write_zxid(entry: &ClientLogEntry) -> Option<Zxid> {
 
 /// Removes the last failed multi that a client got a reply to. This loss is the hardest to detect: the tree is
 /// unchanged, so no read reveals it.
-fn lose_write(history: &mut ServiceHistory) -> Option<()> {
+fn lose_write(history: &mut ConsistencyCheckHistory) -> Option<()> {
     let is_answered =
         |zxid| history.clients.iter().flat_map(|log| &log.entries).any(|entry| write_zxid(entry) == Some(zxid));
     let failed = |txn: &Txn| matches!(txn, Txn::Multi(parts) if matches!(parts.first(), Some(Txn::Error { .. })));
@@ -106,9 +106,11 @@ fn advance_event(entries: &mut [ClientLogEntry]) -> Option<()> {
 
 /// Removes the line that records the end of the first hold of `LONG_LOCK`. The checker then assumes that the lock was
 /// held until its guard's deadline.
-fn extend_hold(lines: &mut Vec<HistoryLine>) -> Option<()> {
+fn extend_hold(lines: &mut Vec<RecipeHistoryLine>) -> Option<()> {
     lines.remove(
-        lines.iter().position(|line| line.subject == LONG_LOCK && matches!(line.event, HistoryEvent::Ended { .. }))?,
+        lines
+            .iter()
+            .position(|line| line.subject == LONG_LOCK && matches!(line.event, RecipeHistoryEvent::Ended { .. }))?,
     );
     Some(())
 }

@@ -13,7 +13,7 @@ use crate::faults::storm::run;
 use crate::scenarios::actor::{RecipeActor, fence_path};
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
 use crate::scenarios::failure::{ScenarioResult, tolerate};
-use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use crate::scenarios::hold::record_hold;
 use crate::scenarios::recipes::{election, lock, rw_lock, semaphore};
 use crate::scenarios::scenario::RecipeScenario;
@@ -39,7 +39,7 @@ pub fn scenarios() -> Vec<Box<dyn RecipeScenario>> {
 }
 
 /// Starts the recipe clients. They run until the returned set is shut down.
-pub async fn start(hosts: &str, journal: &HistoryRecorder, rng: &mut fastrand::Rng) -> TestResult<JoinSet<()>> {
+pub async fn start(hosts: &str, journal: &RecipeHistoryRecorder, rng: &mut fastrand::Rng) -> TestResult<JoinSet<()>> {
     run::prepare(hosts, &scenarios(), CONTENDERS).await?;
     let mut tasks = JoinSet::new();
     for scenario_number in 0..scenarios().len() {
@@ -69,7 +69,7 @@ async fn contend(mut actor: RecipeActor, scenario: Box<dyn RecipeScenario>, firs
             Err(error) => Err(format!("the client has ended: {error}")),
         };
         if let Err(message) = outcome {
-            actor.journal.record(scenario.name(), HistoryEvent::Violation(message));
+            actor.journal.record(scenario.name(), RecipeHistoryEvent::Violation(message));
         }
     }
 }

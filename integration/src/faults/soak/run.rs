@@ -17,7 +17,7 @@ use super::{progress, recipe_clients};
 use crate::harness::binary::MenagerieBinary;
 use crate::harness::ensemble::workload::RandomWorkload;
 use crate::harness::process;
-use crate::scenarios::history::{HistoryFileReader, HistoryRecorder};
+use crate::scenarios::history::{RecipeHistoryFileReader, RecipeHistoryRecorder};
 use crate::{TestResult, check, scenarios};
 
 /// Time of the first fault and interval between faults, in seconds.
@@ -106,7 +106,7 @@ fn run_with_faults(
 ) -> TestResult<(SoakHistory, Vec<FaultRecord>)> {
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let folder = tempfile::tempdir()?;
-    let journal = HistoryRecorder::open(folder.path(), "soak", 0)?;
+    let journal = RecipeHistoryRecorder::open(folder.path(), "soak", 0)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut contenders =
         runtime.block_on(recipe_clients::start(&cluster.ensemble.connect_string(), &journal, &mut rng))?;
@@ -129,8 +129,9 @@ fn run_with_faults(
     notes.push("The members ended with the same last transaction, and the digests of their trees agree.".to_owned());
 
     let committed = std::mem::take(&mut cluster.logs).finish(&mut cluster.ensemble)?;
-    let recipes = scenarios::check::RecipeHistory { lines: HistoryFileReader::open(folder.path())?.next_lines()? };
-    let mut history = SoakHistory { service: check::ServiceHistory { clients, committed }, recipes };
+    let recipes =
+        scenarios::check::RecipeHistory { lines: RecipeHistoryFileReader::open(folder.path())?.next_lines()? };
+    let mut history = SoakHistory { service: check::ConsistencyCheckHistory { clients, committed }, recipes };
     for stall in &stalls {
         history.record_stall(stall);
         let seconds = Duration::from_nanos(stall.end.abs_diff(stall.start)).as_secs();

@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::scenarios::actor::RecipeActor;
 use crate::scenarios::failure::tolerate;
-use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use crate::scenarios::scenario::RecipeScenario;
 use crate::{LONG_SESSION, TestResult};
 
@@ -61,11 +61,11 @@ type SharedScenarios = Arc<Vec<Box<dyn RecipeScenario>>>;
 /// # Errors
 /// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
 pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
-    let journal = HistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
+    let journal = RecipeHistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
     let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        panic_journal.record("panic", HistoryEvent::Violation(panic.to_string()));
+        panic_journal.record("panic", RecipeHistoryEvent::Violation(panic.to_string()));
         default_hook(panic);
     }));
     thread::scope(|threads| {
@@ -86,7 +86,7 @@ fn run_client(
     config: &ClientProcessConfig,
     number: usize,
     scenarios: &SharedScenarios,
-    journal: &HistoryRecorder,
+    journal: &RecipeHistoryRecorder,
 ) -> TestResult {
     let mut rng = fastrand::Rng::with_seed(config.seed ^ (u64::from(config.process) << 32) ^ number as u64);
     let mut incarnation = 0;
@@ -104,7 +104,7 @@ fn run_client(
         });
         // Record this before the runtime is dropped. Dropping it closes the sessions, and other clients can then
         // acquire their locks.
-        journal.record("client", HistoryEvent::Shutdown);
+        journal.record("client", RecipeHistoryEvent::Shutdown);
         if rng.bool() {
             runtime.shutdown_background();
         }
@@ -130,7 +130,7 @@ async fn run_session(
     config: ClientProcessConfig,
     number: usize,
     scenarios: SharedScenarios,
-    journal: HistoryRecorder,
+    journal: RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
 ) {
     let time = Duration::from_millis(rng.u64(SESSION_TIMEOUT_MS));
@@ -166,12 +166,14 @@ async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
 async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
     loop {
         if let Err(error) = actor.begin_step() {
-            return actor.journal.record("client", HistoryEvent::Violation(format!("the client has ended: {error}")));
+            return actor
+                .journal
+                .record("client", RecipeHistoryEvent::Violation(format!("the client has ended: {error}")));
         }
         let scenario = &scenarios[actor.random_below(scenarios.len())];
-        actor.journal.record(scenario.name(), HistoryEvent::StepStarted);
+        actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
         if let Err(error) = tolerate(scenario.act(&actor).await) {
-            actor.journal.record(scenario.name(), HistoryEvent::Violation(error.to_string()));
+            actor.journal.record(scenario.name(), RecipeHistoryEvent::Violation(error.to_string()));
         }
     }
 }
@@ -179,12 +181,12 @@ async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
 /// Uses each recipe once. All clients go through the recipes in the same order.
 async fn final_pass(actor: &RecipeActor, scenarios: &SharedScenarios) {
     for scenario in scenarios.iter() {
-        actor.journal.record(scenario.name(), HistoryEvent::StepStarted);
+        actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
         if let Err(error) = scenario.settle(actor).await {
-            actor.journal.record(scenario.name(), HistoryEvent::Violation(format!("final pass failed: {error}")));
+            actor.journal.record(scenario.name(), RecipeHistoryEvent::Violation(format!("final pass failed: {error}")));
         }
     }
-    actor.journal.record("client", HistoryEvent::Note("finished the final pass".to_owned()));
+    actor.journal.record("client", RecipeHistoryEvent::Note("finished the final pass".to_owned()));
 }
 
 impl ClientProcessConfig {

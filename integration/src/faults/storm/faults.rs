@@ -7,7 +7,7 @@ use std::{io, thread};
 
 use super::processes::ClientProcesses;
 use crate::harness::ensemble::ProcessEnsemble;
-use crate::scenarios::history::{HistoryEvent, HistoryRecorder};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 
 /// How long a member stays down or paused, in milliseconds. The other members keep serving.
 const MEMBER_DOWNTIME_MS: std::ops::Range<u64> = 500..4_000;
@@ -50,7 +50,7 @@ fn random_duration(rng: &mut fastrand::Rng, range: std::ops::Range<u64>) -> Dura
 /// Fails if a member does not recover.
 pub fn inject_member_faults(
     ensemble: &mut ProcessEnsemble,
-    journal: &HistoryRecorder,
+    journal: &RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
     stop: &StopFlag,
 ) -> io::Result<usize> {
@@ -65,26 +65,26 @@ pub fn inject_member_faults(
         let fault = rng.u8(..3);
         match fault {
             0 => {
-                journal.record(&name, HistoryEvent::Note("is killed".to_owned()));
+                journal.record(&name, RecipeHistoryEvent::Note("is killed".to_owned()));
                 ensemble.member_mut(id).kill9()?;
             }
             1 => {
-                journal.record(&name, HistoryEvent::Note("receives SIGTERM".to_owned()));
+                journal.record(&name, RecipeHistoryEvent::Note("receives SIGTERM".to_owned()));
                 ensemble.member_mut(id).terminate()?;
             }
             _ => {
-                journal.record(&name, HistoryEvent::Paused);
+                journal.record(&name, RecipeHistoryEvent::Paused);
                 ensemble.member(id).pause()?;
             }
         }
         stop.sleep(random_duration(&mut rng, MEMBER_DOWNTIME_MS));
         if fault > 1 {
             ensemble.member(id).resume()?;
-            journal.record(&name, HistoryEvent::Resumed);
+            journal.record(&name, RecipeHistoryEvent::Resumed);
         }
         ensemble.start_all()?;
         ensemble.wait_until_all_serve()?;
-        journal.record(&name, HistoryEvent::Note("serves".to_owned()));
+        journal.record(&name, RecipeHistoryEvent::Note("serves".to_owned()));
         count += 1;
     }
 }
@@ -95,7 +95,7 @@ pub fn inject_member_faults(
 /// Fails if a client process exits unexpectedly.
 pub fn inject_client_faults(
     processes: &mut ClientProcesses,
-    journal: &HistoryRecorder,
+    journal: &RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
     stop: &StopFlag,
 ) -> io::Result<usize> {
@@ -109,14 +109,14 @@ pub fn inject_client_faults(
         let index = rng.usize(..processes.count());
         let name = format!("clients-{index}");
         if rng.bool() {
-            journal.record(&name, HistoryEvent::Note("are killed".to_owned()));
+            journal.record(&name, RecipeHistoryEvent::Note("are killed".to_owned()));
             processes.replace(index)?;
         } else {
-            journal.record(&name, HistoryEvent::Note("are paused".to_owned()));
+            journal.record(&name, RecipeHistoryEvent::Note("are paused".to_owned()));
             processes.signal(index, "STOP")?;
             stop.sleep(random_duration(&mut rng, CLIENT_PAUSE_MS));
             processes.signal(index, "CONT")?;
-            journal.record(&name, HistoryEvent::Note("are resumed".to_owned()));
+            journal.record(&name, RecipeHistoryEvent::Note("are resumed".to_owned()));
         }
         count += 1;
     }

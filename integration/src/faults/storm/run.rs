@@ -17,7 +17,9 @@ use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 use crate::scenarios::actor::RecipeActor;
 use crate::scenarios::check::{RecipeHistory, RecipeViolation};
-use crate::scenarios::history::{HistoryEvent, HistoryFileReader, HistoryLine, HistoryRecorder};
+use crate::scenarios::history::{
+    RecipeHistoryEvent, RecipeHistoryFileReader, RecipeHistoryLine, RecipeHistoryRecorder,
+};
 use crate::scenarios::recipes;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::{LONG_SESSION, TestResult};
@@ -33,7 +35,7 @@ const MAX_REPORTED: usize = 10;
 
 /// The parameters of a storm test.
 #[derive(Clone, Debug)]
-pub struct StormOptions {
+pub struct RecipeStormOptions {
     /// How long faults are injected.
     pub time: Duration,
     /// Number of clients.
@@ -56,11 +58,11 @@ fn ensemble_builder(software: &ServerSoftware) -> TestResult<ProcessEnsembleBuil
 ///
 /// # Errors
 /// Fails if a member or client process cannot be started or does not recover.
-pub fn run(software: &ServerSoftware, options: &StormOptions) -> TestResult<bool> {
+pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResult<bool> {
     let scenarios = recipes::named(options.recipes.as_deref())?;
     let mut ensemble = ensemble_builder(software)?.start()?;
     let folder = tempfile::Builder::new().prefix("menagerie-storm-").tempdir()?;
-    let journal = HistoryRecorder::open(folder.path(), "storm", 0)?;
+    let journal = RecipeHistoryRecorder::open(folder.path(), "storm", 0)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let (hosts, actors) = (ensemble.connect_string(), options.clients);
     runtime.block_on(prepare(&hosts, &scenarios, actors))?;
@@ -74,7 +76,7 @@ pub fn run(software: &ServerSoftware, options: &StormOptions) -> TestResult<bool
         seed: options.seed,
     };
     let mut processes = ClientProcesses::start(config, options.recipes.clone())?;
-    let mut progress = ProgressTracker::new(HistoryFileReader::open(folder.path())?);
+    let mut progress = RecipeStormProgress::new(RecipeHistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
     println!("faults stopped; waiting for {actors} clients to finish");
@@ -111,11 +113,11 @@ pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn RecipeScenario>], 
 
 /// Injects member and client faults concurrently for `options.time`, and prints progress.
 fn inject_faults(
-    options: &StormOptions,
+    options: &RecipeStormOptions,
     ensemble: &mut ProcessEnsemble,
     processes: &mut ClientProcesses,
-    journal: &HistoryRecorder,
-    progress: &mut ProgressTracker,
+    journal: &RecipeHistoryRecorder,
+    progress: &mut RecipeStormProgress,
 ) -> TestResult {
     let (stop, mut rng) = (StopFlag::default(), fastrand::Rng::with_seed(options.seed));
     let (for_members, for_clients) = (rng.fork(), rng.fork());
@@ -154,7 +156,7 @@ async fn finish_scenarios(
     hosts: &str,
     scenarios: &[Box<dyn RecipeScenario>],
     actors: usize,
-    journal: &HistoryRecorder,
+    journal: &RecipeHistoryRecorder,
 ) -> TestResult<Vec<String>> {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     let journal = journal.for_client("last".to_owned());
@@ -179,14 +181,14 @@ async fn finish_scenarios(
 }
 
 /// Reads the history file while the test runs, and reports the clients' progress.
-struct ProgressTracker {
-    reader: HistoryFileReader,
+struct RecipeStormProgress {
+    reader: RecipeHistoryFileReader,
     history: RecipeHistory,
 }
 
-impl ProgressTracker {
-    fn new(reader: HistoryFileReader) -> Self {
-        ProgressTracker { reader, history: RecipeHistory::default() }
+impl RecipeStormProgress {
+    fn new(reader: RecipeHistoryFileReader) -> Self {
+        RecipeStormProgress { reader, history: RecipeHistory::default() }
     }
 
     fn read(&mut self) -> std::io::Result<()> {
@@ -195,28 +197,29 @@ impl ProgressTracker {
     }
 
     fn print(&self, elapsed: Duration) {
-        let count =
-            |wanted: fn(&HistoryEvent) -> bool| self.history.lines.iter().filter(|line| wanted(&line.event)).count();
+        let count = |wanted: fn(&RecipeHistoryEvent) -> bool| {
+            self.history.lines.iter().filter(|line| wanted(&line.event)).count()
+        };
         println!(
             "{:>4} s: {} uses, {} actions done, {} holds, {} faults, {} errors",
             elapsed.as_secs(),
-            count(|event| *event == HistoryEvent::StepStarted),
-            count(|event| matches!(event, HistoryEvent::Done { .. })),
-            count(|event| matches!(event, HistoryEvent::Held { .. })),
-            count(|event| matches!(event, HistoryEvent::Note(_) | HistoryEvent::Paused)),
-            count(|event| matches!(event, HistoryEvent::Violation(_))),
+            count(|event| *event == RecipeHistoryEvent::StepStarted),
+            count(|event| matches!(event, RecipeHistoryEvent::Done { .. })),
+            count(|event| matches!(event, RecipeHistoryEvent::Held { .. })),
+            count(|event| matches!(event, RecipeHistoryEvent::Note(_) | RecipeHistoryEvent::Paused)),
+            count(|event| matches!(event, RecipeHistoryEvent::Violation(_))),
         );
     }
 
     /// Returns a message for each client that is stuck in the final pass.
     fn stuck(&self) -> Vec<String> {
-        let mut last: BTreeMap<&str, &HistoryLine> = BTreeMap::new();
+        let mut last: BTreeMap<&str, &RecipeHistoryLine> = BTreeMap::new();
         for line in self.history.lines.iter().filter(|line| line.client.ends_with(FINAL_PASS_SUFFIX)) {
-            if matches!(line.event, HistoryEvent::StepStarted | HistoryEvent::Note(_)) {
+            if matches!(line.event, RecipeHistoryEvent::StepStarted | RecipeHistoryEvent::Note(_)) {
                 last.insert(&line.client, line);
             }
         }
-        let stuck = last.values().filter(|line| line.event == HistoryEvent::StepStarted);
+        let stuck = last.values().filter(|line| line.event == RecipeHistoryEvent::StepStarted);
         stuck.map(|line| format!("{} is stuck in the final pass, in {}", line.client, line.subject)).collect()
     }
 }
@@ -224,14 +227,14 @@ impl ProgressTracker {
 /// Checks the history and prints the report. Returns true if there are no violations and no other problems.
 fn report(scenarios: &[Box<dyn RecipeScenario>], history: &RecipeHistory, mut problems: Vec<String>) -> bool {
     for line in &history.lines {
-        if let HistoryEvent::Violation(error) = &line.event {
+        if let RecipeHistoryEvent::Violation(error) = &line.event {
             problems.push(format!("{} of {} at {}: {error}", line.subject, line.client, line.at));
         }
     }
     println!("\n{:<16} {:>8} {:>8}   invariants", "recipe", "uses", "done");
     let mut violations: Vec<RecipeViolation> = Vec::new();
     for scenario in scenarios {
-        let uses = history.about(scenario.name()).filter(|line| line.event == HistoryEvent::StepStarted).count();
+        let uses = history.about(scenario.name()).filter(|line| line.event == RecipeHistoryEvent::StepStarted).count();
         match scenario.check(history) {
             Ok(done) => println!("{:<16} {uses:>8} {done:>8}   ok", scenario.name()),
             Err(error) => {

@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
 use crate::{LONG_SESSION, TestResult};
@@ -56,7 +56,7 @@ impl LargeWritesStats {
 
 /// Runs the large-writes scenario, and reports lost writes, lost learners, leader changes and peak memory. Fails for
 /// ZooKeeper, which lacks the limits under test.
-pub async fn run(target: &StressTarget, options: &LargeWritesOptions) -> TestResult<StressReport> {
+pub async fn run(target: &StressedServerSoftware, options: &LargeWritesOptions) -> TestResult<StressReport> {
     if target.is_zookeeper() {
         return Err("large-writes tests limits that only Menagerie has; run it without --zookeeper".into());
     }
@@ -72,7 +72,7 @@ pub async fn run(target: &StressTarget, options: &LargeWritesOptions) -> TestRes
     Ok(report)
 }
 
-async fn measure(target: &StressTarget, options: &LargeWritesOptions) -> TestResult<LargeWritesStats> {
+async fn measure(target: &StressedServerSoftware, options: &LargeWritesOptions) -> TestResult<LargeWritesStats> {
     let ensemble = target.ensemble()?;
     let first = ensemble.connect().await?;
     first.create("/large", "", CreateMode::Persistent).await?;

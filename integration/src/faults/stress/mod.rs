@@ -2,7 +2,8 @@
 //! Properties that must hold on any machine are covered by tests that do not depend on timing.
 //!
 //! Each scenario is a module and a variant of [`StressScenario`]. It starts its ensemble with
-//! [`StressTarget::ensemble`] or `StressTarget::builder`, applies its load or fault, and returns a [`StressReport`].
+//! [`StressedServerSoftware::ensemble`] or `StressedServerSoftware::builder`, applies its load or fault, and returns a
+//! [`StressReport`].
 
 pub mod canary;
 pub mod disk;
@@ -42,9 +43,9 @@ pub enum StressScenario {
 
 /// The server software under test. Menagerie runs with jemalloc, as in the book's systemd unit.
 #[derive(Clone, Debug)]
-pub struct StressTarget(pub ServerSoftware);
+pub struct StressedServerSoftware(pub ServerSoftware);
 
-impl StressTarget {
+impl StressedServerSoftware {
     /// Returns true if the software under test is ZooKeeper.
     pub fn is_zookeeper(&self) -> bool {
         matches!(self.0, ServerSoftware::ZooKeeper(_))
@@ -65,7 +66,7 @@ impl StressTarget {
 ///
 /// # Errors
 /// Fails if the ensemble is unusable. A missed target is recorded in the report and is not an error.
-pub async fn run(scenario: &StressScenario, target: &StressTarget) -> TestResult<StressReport> {
+pub async fn run(scenario: &StressScenario, target: &StressedServerSoftware) -> TestResult<StressReport> {
     match scenario {
         StressScenario::Sessions(options) => sessions::run(target, options).await,
         StressScenario::Memory(options) => tokio::task::block_in_place(|| memory::run(target, options)),

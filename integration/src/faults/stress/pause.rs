@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::idle_sessions::{IdleSessionSpec, IdleSessions};
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 
 /// The session timeout that the clients request.
@@ -26,7 +26,7 @@ pub struct LeaderPauseOptions {
 }
 
 /// Pauses and resumes the leader, and reports the lost sessions and the leader changes.
-pub fn run(target: &StressTarget, options: &LeaderPauseOptions) -> TestResult<StressReport> {
+pub fn run(target: &StressedServerSoftware, options: &LeaderPauseOptions) -> TestResult<StressReport> {
     let pause = Duration::from_millis(options.ms);
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: 1, timeout_ms: SESSION_TIMEOUT_MS };

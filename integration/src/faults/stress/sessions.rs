@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::canary::CanaryClient;
 use super::idle_sessions::{IdleSessionSpec, IdleSessions};
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::ProcessEnsemble;
 
@@ -38,7 +38,7 @@ pub struct SessionsStressOptions {
 
 /// Ends all sessions at once, and reports how long the deletion of their ephemeral znodes takes and how much it delays
 /// another client's writes.
-pub async fn run(target: &StressTarget, options: &SessionsStressOptions) -> TestResult<StressReport> {
+pub async fn run(target: &StressedServerSoftware, options: &SessionsStressOptions) -> TestResult<StressReport> {
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: options.each, timeout_ms: SESSION_TIMEOUT_MS };
     let idle_sessions = tokio::task::block_in_place(|| IdleSessions::open(sessions, &ensemble))?;

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::disk::FreezableDisk;
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::raw::{AsyncRawSession, EmptyBody};
 
@@ -27,7 +27,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(12);
 
 /// Freezes the disk that holds all members' transaction logs, and reports the lost sessions and the longest gap between
 /// replies.
-pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
+pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
     let disk = FreezableDisk::new()?;
     let mut builder = target.builder()?;
     for id in 1..=3 {

@@ -12,7 +12,7 @@ use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
 use super::disk::FreezableDisk;
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
@@ -40,7 +40,7 @@ struct EnsembleWithDisks {
 }
 
 impl EnsembleWithDisks {
-    fn start(target: &StressTarget) -> std::io::Result<Self> {
+    fn start(target: &StressedServerSoftware) -> std::io::Result<Self> {
         let (mut builder, mut disks) = (target.builder()?, Vec::new());
         for id in 1..=3 {
             let disk = FreezableDisk::new()?;
@@ -82,7 +82,7 @@ struct StuckDiskStats {
 
 /// Freezes the leader's disk under load, and reports the failover time, consistency violations and the old leader's
 /// memory growth.
-pub async fn run(target: &StressTarget) -> TestResult<StressReport> {
+pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
     let mut cluster = tokio::task::block_in_place(|| EnsembleWithDisks::start(target))?;
     let (hosts, stop) = (cluster.ensemble.connect_string(), Arc::new(AtomicBool::new(false)));
     let mut load_clients = JoinSet::new();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use menagerie_recipes::master_worker::TaskKind;
 use serde::{Deserialize, Serialize};
 
-use super::journal::{JournalEntry, TaskOutcome};
+use super::journal::{TaskChaosJournalEntry, TaskOutcome};
 
 /// The `max_attempts` of a task. A flaky task has one more.
 pub const MAX_ATTEMPTS: u32 = 3;
@@ -142,22 +142,22 @@ impl TaskLedger {
     }
 
     /// Applies entries in the journal's order.
-    pub fn apply(&mut self, entries: impl IntoIterator<Item = JournalEntry>) {
+    pub fn apply(&mut self, entries: impl IntoIterator<Item = TaskChaosJournalEntry>) {
         for entry in entries {
             match entry {
-                JournalEntry::Released(tasks) => self.released = tasks,
-                JournalEntry::Elected(pid) => self.master = Some(pid),
-                JournalEntry::Submitted(task, name) => {
+                TaskChaosJournalEntry::Released(tasks) => self.released = tasks,
+                TaskChaosJournalEntry::Elected(pid) => self.master = Some(pid),
+                TaskChaosJournalEntry::Submitted(task, name) => {
                     let log = &mut self.tasks[task as usize];
                     log.duplicates.extend(log.name.replace(name));
                 }
-                JournalEntry::Started(task, pid) => self.tasks[task as usize].starts.push(pid),
-                JournalEntry::Interrupted(name) => *self.interruptions.entry(name).or_default() += 1,
-                JournalEntry::Observed(task, outcome) => {
+                TaskChaosJournalEntry::Started(task, pid) => self.tasks[task as usize].starts.push(pid),
+                TaskChaosJournalEntry::Interrupted(name) => *self.interruptions.entry(name).or_default() += 1,
+                TaskChaosJournalEntry::Observed(task, outcome) => {
                     self.finished += u32::from(self.tasks[task as usize].outcomes.is_empty());
                     self.tasks[task as usize].outcomes.push(outcome);
                 }
-                JournalEntry::Collected(task) => {
+                TaskChaosJournalEntry::Collected(task) => {
                     let was_collected = std::mem::replace(&mut self.tasks[task as usize].is_collected, true);
                     self.collected += u32::from(!was_collected);
                 }

@@ -18,7 +18,7 @@ use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, Task
 use tokio::time::{interval, sleep};
 
 use super::check::{ChaosTask, MAX_ATTEMPTS, TaskBehavior, TaskLedger, TaskLog};
-use super::journal::{Journal, JournalEntry, TaskOutcome};
+use super::journal::{TaskChaosJournal, TaskChaosJournalEntry, TaskOutcome};
 use crate::TestResult;
 
 /// The ephemeral znode of the current client process.
@@ -35,23 +35,23 @@ const PLANTED_LOSS: u32 = 3;
 
 type Output = (u64, u32);
 
-pub(super) struct ChaosClient {
+pub(super) struct TaskChaosClient {
     client: Client,
     tasks: TaskClient,
-    journal: Arc<Journal>,
+    journal: Arc<TaskChaosJournal>,
     total: u32,
     plant_bugs: bool,
 }
 
-impl ChaosClient {
-    pub(super) fn new(client: &Client, journal: Arc<Journal>, total: u32, plant_bugs: bool) -> Self {
-        ChaosClient { client: client.clone(), tasks: TaskClient::new().on(client), journal, total, plant_bugs }
+impl TaskChaosClient {
+    pub(super) fn new(client: &Client, journal: Arc<TaskChaosJournal>, total: u32, plant_bugs: bool) -> Self {
+        TaskChaosClient { client: client.clone(), tasks: TaskClient::new().on(client), journal, total, plant_bugs }
     }
 
     /// Runs until an error occurs.
     pub(super) async fn run(&self) -> TestResult {
         self.wait_for_predecessor().await?;
-        let (mut reader, mut ledger) = (Journal::open(Path::new("."))?, TaskLedger::new(self.total));
+        let (mut reader, mut ledger) = (TaskChaosJournal::open(Path::new("."))?, TaskLedger::new(self.total));
         ledger.apply(reader.read_new()?);
         self.adopt_unrecorded_tasks(&ledger).await?;
         if self.plant_bugs {
@@ -109,7 +109,7 @@ impl ChaosClient {
             let (data, _) = until_answered(|| self.client.get_data(&format!("/tasks/{name}"))).await?;
             let input = data.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
             let ChaosTask(number, _) = serde_json::from_slice(input)?;
-            self.journal.record(&JournalEntry::Submitted(number, name))?;
+            self.journal.record(&TaskChaosJournalEntry::Submitted(number, name))?;
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl ChaosClient {
         for (index, task) in tasks.iter().enumerate() {
             // The stream reports why a task has no name.
             if let Some(name) = results.name(index) {
-                self.journal.record(&JournalEntry::Submitted(task.0, name.to_owned()))?;
+                self.journal.record(&TaskChaosJournalEntry::Submitted(task.0, name.to_owned()))?;
             }
         }
         self.collect(&tasks, results, false).await
@@ -155,7 +155,7 @@ impl ChaosClient {
             _ => submit,
         };
         let handle = submit.await?;
-        self.journal.record(&JournalEntry::Submitted(task.0, handle.name().to_owned()))?;
+        self.journal.record(&TaskChaosJournalEntry::Submitted(task.0, handle.name().to_owned()))?;
         if is_planted {
             self.client.delete(&format!("/tasks/{}", handle.name()), Version::Any).await?;
         }
@@ -181,9 +181,9 @@ impl ChaosClient {
                 Err(Error::TaskNotFound { .. }) => TaskOutcome::Missing,
                 Err(error) => return Err(format!("{:?}: {error}", tasks[index]).into()),
             };
-            self.journal.record(&JournalEntry::Observed(tasks[index].0, outcome))?;
+            self.journal.record(&TaskChaosJournalEntry::Observed(tasks[index].0, outcome))?;
         }
-        Ok(tasks.iter().try_for_each(|task| self.journal.record(&JournalEntry::Collected(task.0)))?)
+        Ok(tasks.iter().try_for_each(|task| self.journal.record(&TaskChaosJournalEntry::Collected(task.0)))?)
     }
 }
 

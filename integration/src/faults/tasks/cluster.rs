@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::peer::{PeerRole, SESSION_TIMEOUT};
+use super::peer::{SESSION_TIMEOUT, TaskChaosProcessRole};
 use crate::TestResult;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::process::{KillOnDrop, signal};
@@ -24,14 +24,14 @@ const SERVER_DOWNTIME: Duration = Duration::from_secs(1);
 
 /// The process that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultTarget {
+pub(super) enum TaskChaosFaultTarget {
     /// A random worker, the active master, or the client.
-    Peer(PeerRole),
+    Peer(TaskChaosProcessRole),
     LeadingServer,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultAction {
+pub(super) enum TaskChaosFaultKind {
     Kill,
     Pause,
 }
@@ -39,10 +39,10 @@ pub(super) enum FaultAction {
 /// All processes of the test. They are killed on drop.
 #[derive(Debug)]
 pub(super) struct TaskCluster {
-    peers: Vec<PeerProcess>,
+    peers: Vec<TaskChaosProcess>,
     pub(super) ensemble: ProcessEnsemble,
     /// The server that is down or paused, and the time at which that ends.
-    server_fault: Option<(i64, FaultAction, Instant)>,
+    server_fault: Option<(i64, TaskChaosFaultKind, Instant)>,
     folder: PathBuf,
     /// The arguments of every peer after its role.
     arguments: Vec<String>,
@@ -51,8 +51,8 @@ pub(super) struct TaskCluster {
 }
 
 #[derive(Debug)]
-struct PeerProcess {
-    role: PeerRole,
+struct TaskChaosProcess {
+    role: TaskChaosProcessRole,
     child: KillOnDrop,
     paused_until: Option<Instant>,
 }
@@ -65,7 +65,11 @@ impl TaskCluster {
         arguments.extend(["--hosts".to_owned(), ensemble.connect_string()]);
         let (peers, folder) = (Vec::new(), folder.to_owned());
         let mut cluster = TaskCluster { peers, ensemble, server_fault: None, folder, arguments, aborts: 0 };
-        for (role, count) in [(PeerRole::Master, MASTERS), (PeerRole::Worker, WORKERS), (PeerRole::Client, 1)] {
+        for (role, count) in [
+            (TaskChaosProcessRole::Master, MASTERS),
+            (TaskChaosProcessRole::Worker, WORKERS),
+            (TaskChaosProcessRole::Client, 1),
+        ] {
             for _ in 0..count {
                 let peer = cluster.spawn(role)?;
                 cluster.peers.push(peer);
@@ -78,18 +82,18 @@ impl TaskCluster {
     pub(super) fn supervise(&mut self) -> TestResult {
         let now = Instant::now();
         match self.server_fault.take_if(|(_, _, until)| *until <= now) {
-            Some((id, FaultAction::Kill, _)) => self.ensemble.member_mut(id).start()?,
-            Some((id, FaultAction::Pause, _)) => self.ensemble.member(id).resume()?,
+            Some((id, TaskChaosFaultKind::Kill, _)) => self.ensemble.member_mut(id).start()?,
+            Some((id, TaskChaosFaultKind::Pause, _)) => self.ensemble.member(id).resume()?,
             None => {}
         }
         for index in 0..self.peers.len() {
             let peer = &mut self.peers[index];
             if let Some(status) = peer.child.try_wait()? {
-                if peer.role != PeerRole::Worker || status.signal() != Some(Signal::ABORT.as_raw()) {
+                if peer.role != TaskChaosProcessRole::Worker || status.signal() != Some(Signal::ABORT.as_raw()) {
                     return Err(format!("{:?} {} exited with {status}", peer.role, peer.child.id()).into());
                 }
                 self.aborts += 1;
-                self.peers[index] = self.spawn(PeerRole::Worker)?;
+                self.peers[index] = self.spawn(TaskChaosProcessRole::Worker)?;
             } else if peer.paused_until.take_if(|until| *until <= now).is_some() {
                 signal(peer.child.id(), "CONT")?;
             }
@@ -104,37 +108,47 @@ impl TaskCluster {
 
     /// Returns the index of a running peer or the id of the server that `target` currently refers to. `master` is the
     /// process id of the last elected master.
-    pub(super) fn find(&self, target: FaultTarget, master: Option<u32>, rng: &mut fastrand::Rng) -> Option<usize> {
-        let FaultTarget::Peer(role) = target else {
+    pub(super) fn find(
+        &self,
+        target: TaskChaosFaultTarget,
+        master: Option<u32>,
+        rng: &mut fastrand::Rng,
+    ) -> Option<usize> {
+        let TaskChaosFaultTarget::Peer(role) = target else {
             // A second server fault would stop the service, which tests nothing.
             let all_serve = self.server_fault.is_none() && self.ensemble.running().all(|it| it.health().is_some());
             return all_serve.then(|| self.ensemble.leader()).flatten().map(|id| id as usize);
         };
-        let matches = |peer: &PeerProcess| {
-            let is_standby = role == PeerRole::Master && master != Some(peer.child.id());
+        let matches = |peer: &TaskChaosProcess| {
+            let is_standby = role == TaskChaosProcessRole::Master && master != Some(peer.child.id());
             peer.role == role && peer.paused_until.is_none() && !is_standby
         };
         rng.choice((0..self.peers.len()).filter(|index| matches(&self.peers[*index])).collect::<Vec<_>>())
     }
 
     /// Injects a fault into the process that [`TaskCluster::find`] returned for `target`.
-    pub(super) fn inject(&mut self, target: FaultTarget, found: usize, action: FaultAction) -> TestResult {
+    pub(super) fn inject(
+        &mut self,
+        target: TaskChaosFaultTarget,
+        found: usize,
+        action: TaskChaosFaultKind,
+    ) -> TestResult {
         let now = Instant::now();
         match (target, action) {
-            (FaultTarget::Peer(role), FaultAction::Kill) => {
+            (TaskChaosFaultTarget::Peer(role), TaskChaosFaultKind::Kill) => {
                 self.peers[found].child.kill()?;
                 self.peers[found].child.wait()?;
                 self.peers[found] = self.spawn(role)?;
             }
-            (FaultTarget::Peer(_), FaultAction::Pause) => {
+            (TaskChaosFaultTarget::Peer(_), TaskChaosFaultKind::Pause) => {
                 signal(self.peers[found].child.id(), "STOP")?;
                 self.peers[found].paused_until = Some(now + PAUSE);
             }
-            (FaultTarget::LeadingServer, FaultAction::Kill) => {
+            (TaskChaosFaultTarget::LeadingServer, TaskChaosFaultKind::Kill) => {
                 self.ensemble.member_mut(found as i64).kill9()?;
                 self.server_fault = Some((found as i64, action, now + SERVER_DOWNTIME));
             }
-            (FaultTarget::LeadingServer, FaultAction::Pause) => {
+            (TaskChaosFaultTarget::LeadingServer, TaskChaosFaultKind::Pause) => {
                 self.ensemble.member(found as i64).pause()?;
                 self.server_fault = Some((found as i64, action, now + PAUSE));
             }
@@ -143,7 +157,7 @@ impl TaskCluster {
     }
 
     /// Asks the peers with `role` to shut down by closing their input, and waits for their successful exit.
-    pub(super) fn stop(&mut self, role: PeerRole, timeout: Duration) -> TestResult {
+    pub(super) fn stop(&mut self, role: TaskChaosProcessRole, timeout: Duration) -> TestResult {
         let mut stopping: Vec<_> = self.peers.extract_if(.., |peer| peer.role == role).collect();
         for peer in &mut stopping {
             peer.child.stdin = None;
@@ -157,11 +171,11 @@ impl TaskCluster {
         Ok(())
     }
 
-    fn spawn(&self, role: PeerRole) -> TestResult<PeerProcess> {
+    fn spawn(&self, role: TaskChaosProcessRole) -> TestResult<TaskChaosProcess> {
         let log = File::options().create(true).append(true).open(self.folder.join("peers.log"))?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("task-chaos-peer").arg(format!("{role:?}").to_lowercase()).args(&self.arguments);
         command.current_dir(&self.folder).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-        Ok(PeerProcess { role, child: KillOnDrop(command.spawn()?), paused_until: None })
+        Ok(TaskChaosProcess { role, child: KillOnDrop(command.spawn()?), paused_until: None })
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// One step of one process. `task` is a task's number, from which its behaviour follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JournalEntry {
+pub enum TaskChaosJournalEntry {
     /// The client may submit the tasks with lower numbers than this.
     Released(u32),
     /// The process with this id became the active master.
@@ -50,14 +50,14 @@ pub enum TaskOutcome {
 
 /// One process's handle to the journal.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct TaskChaosJournal {
     writer: File,
     reader: File,
     /// The start of a line whose end has not been read yet.
     partial: Vec<u8>,
 }
 
-/// The guard of [`Journal::lock_kills`].
+/// The guard of [`TaskChaosJournal::lock_kills`].
 pub(super) struct NoKillGuard<'a>(&'a File);
 
 impl Drop for NoKillGuard<'_> {
@@ -67,15 +67,15 @@ impl Drop for NoKillGuard<'_> {
     }
 }
 
-impl Journal {
+impl TaskChaosJournal {
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let path = folder.join("journal");
         let writer = File::options().create(true).append(true).open(&path)?;
-        Ok(Journal { writer, reader: File::open(path)?, partial: Vec::new() })
+        Ok(TaskChaosJournal { writer, reader: File::open(path)?, partial: Vec::new() })
     }
 
     /// Appends `entry` with one system call, so that it survives a kill and does not interleave with other entries.
-    pub(super) fn record(&self, entry: &JournalEntry) -> io::Result<()> {
+    pub(super) fn record(&self, entry: &TaskChaosJournalEntry) -> io::Result<()> {
         // The first newline ends the line of a process that was killed in the middle of its write.
         (&self.writer).write_all(format!("\n{}\n", serde_json::to_string(entry)?).as_bytes())
     }
@@ -86,7 +86,7 @@ impl Journal {
     }
 
     /// Returns the entries that any process has recorded since the last call. Skips torn lines.
-    pub(super) fn read_new(&mut self) -> io::Result<Vec<JournalEntry>> {
+    pub(super) fn read_new(&mut self) -> io::Result<Vec<TaskChaosJournalEntry>> {
         self.reader.read_to_end(&mut self.partial)?;
         let complete = self.partial.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
         let lines = self.partial[..complete].split(|byte| *byte == b'\n').filter(|line| !line.is_empty());

@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use tracing::{Instrument, warn};
 
 use super::check::{ChaosTask, TaskBehavior, expected_value};
-use super::client::ChaosClient;
-use super::journal::{Journal, JournalEntry};
+use super::client::TaskChaosClient;
+use super::journal::{TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
 /// The session timeout of every peer.
@@ -30,7 +30,7 @@ const PLANTED_WRONG_RESULT: u32 = 2;
 
 /// The part that a child process plays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum PeerRole {
+pub(super) enum TaskChaosProcessRole {
     Master,
     Worker,
     Client,
@@ -38,8 +38,8 @@ pub(super) enum PeerRole {
 
 /// The arguments of `harness task-chaos-peer`.
 #[derive(Debug, clap::Args)]
-pub struct ChaosPeerArgs {
-    role: PeerRole,
+pub struct TaskChaosProcessArgs {
+    role: TaskChaosProcessRole,
     #[arg(long)]
     hosts: String,
     #[arg(long)]
@@ -53,14 +53,14 @@ pub struct ChaosPeerArgs {
 /// # Panics
 /// Panics if the runtime cannot be created.
 #[tokio::main(flavor = "current_thread")]
-pub async fn run(args: &ChaosPeerArgs) -> TestResult {
+pub async fn run(args: &TaskChaosProcessArgs) -> TestResult {
     tracing_subscriber::fmt().with_ansi(false).init();
     // Poison tasks must not leave core dumps.
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     play_role(args).instrument(tracing::info_span!("peer", role = ?args.role, pid = process::id())).await
 }
 
-async fn play_role(args: &ChaosPeerArgs) -> TestResult {
+async fn play_role(args: &TaskChaosProcessArgs) -> TestResult {
     let (sender, closed) = oneshot::channel();
     thread::spawn(move || sender.send(io::stdin().lines().count()));
     let closed = closed.shared();
@@ -70,29 +70,29 @@ async fn play_role(args: &ChaosPeerArgs) -> TestResult {
             connected => break connected?,
         }
     };
-    let (journal, plant_bugs) = (Arc::new(Journal::open(Path::new("."))?), args.plant_bugs);
+    let (journal, plant_bugs) = (Arc::new(TaskChaosJournal::open(Path::new("."))?), args.plant_bugs);
     match args.role {
-        PeerRole::Master => {
+        TaskChaosProcessRole::Master => {
             let on_event = move |event| {
                 if matches!(event, MasterEvent::Elected { .. }) {
-                    record_event(&journal, &JournalEntry::Elected(process::id()));
+                    record_event(&journal, &TaskChaosJournalEntry::Elected(process::id()));
                 }
             };
             Master::new().on(&client).result_ttl(RECEIPT_TTL).on_event(on_event).run_until(closed).await?;
         }
-        PeerRole::Worker => {
+        TaskChaosProcessRole::Worker => {
             let event_journal = Arc::clone(&journal);
             let on_event = move |event| {
                 if let WorkerEvent::Interrupted { task } = event {
-                    record_event(&event_journal, &JournalEntry::Interrupted(task));
+                    record_event(&event_journal, &TaskChaosJournalEntry::Interrupted(task));
                 }
             };
             let handler = async move |task, context| handle(task, &context, &journal, plant_bugs).await;
             let worker = Worker::new().on(&client).concurrency(WORKER_CONCURRENCY).on_event(on_event);
             worker.handle(handler).run_until(closed).await?;
         }
-        PeerRole::Client => {
-            let submitter = ChaosClient::new(&client, journal, args.tasks, plant_bugs);
+        TaskChaosProcessRole::Client => {
+            let submitter = TaskChaosClient::new(&client, journal, args.tasks, plant_bugs);
             tokio::select! {
                 end = submitter.run() => end?,
                 _ = closed => {}
@@ -103,7 +103,7 @@ async fn play_role(args: &ChaosPeerArgs) -> TestResult {
 }
 
 /// Writes a journal entry from an event callback, which cannot return an error.
-fn record_event(journal: &Journal, entry: &JournalEntry) {
+fn record_event(journal: &TaskChaosJournal, entry: &TaskChaosJournalEntry) {
     if let Err(error) = journal.record(entry) {
         warn!(%error, "cannot write to the journal");
     }
@@ -112,10 +112,10 @@ fn record_event(journal: &Journal, entry: &JournalEntry) {
 async fn handle(
     ChaosTask(number, behavior): ChaosTask,
     context: &TaskContext,
-    journal: &Journal,
+    journal: &TaskChaosJournal,
     plant_bugs: bool,
 ) -> Result<(u64, u32), HandlerError> {
-    journal.record(&JournalEntry::Started(number, process::id()))?;
+    journal.record(&TaskChaosJournalEntry::Started(number, process::id()))?;
     let error = behavior.error(number).unwrap_or_default();
     match behavior {
         TaskBehavior::Slow => tokio::time::sleep(SLOW_TASK_DURATION).await,

@@ -9,9 +9,9 @@ use menagerie_core::client::{self, Client, Version};
 use tokio::runtime::Runtime;
 
 use super::check::TaskLedger;
-use super::cluster::{FaultAction, FaultTarget, TaskCluster};
-use super::journal::{Journal, JournalEntry, TaskOutcome};
-use super::peer::PeerRole;
+use super::cluster::{TaskChaosFaultKind, TaskChaosFaultTarget, TaskCluster};
+use super::journal::{TaskChaosJournal, TaskChaosJournalEntry, TaskOutcome};
+use super::peer::TaskChaosProcessRole;
 use crate::TestResult;
 use crate::faults::storm::leaks;
 use crate::harness::software::ServerSoftware;
@@ -45,9 +45,9 @@ pub struct TaskChaosOptions {
     plant_bugs: bool,
 }
 
-struct ChaosRun {
+struct TaskChaosRun {
     cluster: TaskCluster,
-    journal: Journal,
+    journal: TaskChaosJournal,
     ledger: TaskLedger,
     started: Instant,
 }
@@ -67,8 +67,8 @@ pub fn run(software: &ServerSoftware, options: &TaskChaosOptions) -> TestResult 
 fn run_in(folder: &Path, software: &ServerSoftware, options: &TaskChaosOptions, seed: u64) -> TestResult {
     let mut arguments = vec![format!("--tasks={}", options.tasks)];
     arguments.extend(options.plant_bugs.then(|| "--plant-bugs".to_owned()));
-    let (journal, cluster) = (Journal::open(folder)?, TaskCluster::start(software, folder, arguments)?);
-    let mut run = ChaosRun { cluster, journal, ledger: TaskLedger::new(options.tasks), started: Instant::now() };
+    let (journal, cluster) = (TaskChaosJournal::open(folder)?, TaskCluster::start(software, folder, arguments)?);
+    let mut run = TaskChaosRun { cluster, journal, ledger: TaskLedger::new(options.tasks), started: Instant::now() };
     let finished = run.run_tasks(options, &mut fastrand::Rng::with_seed(seed));
     let (seconds, aborts) = (run.started.elapsed().as_secs_f64(), run.cluster.aborts);
     println!("\n{}\n{} tasks in {seconds:.0} s; {aborts} workers aborted", run.ledger.summary(), run.ledger.finished);
@@ -86,18 +86,20 @@ fn run_in(folder: &Path, software: &ServerSoftware, options: &TaskChaosOptions, 
     Err(format!("{count} violations\n{}", violations.join("\n")).into())
 }
 
-impl ChaosRun {
+impl TaskChaosRun {
     /// Releases the tasks in one slice per fault, so that every fault hits a busy cluster on a machine of any speed.
     fn run_tasks(&mut self, options: &TaskChaosOptions, rng: &mut fastrand::Rng) -> TestResult {
-        let peers = [PeerRole::Worker, PeerRole::Master, PeerRole::Client].map(FaultTarget::Peer);
-        let targets = peers.into_iter().chain([FaultTarget::LeadingServer]);
-        let kinds: Vec<_> = targets.flat_map(|it| [(it, FaultAction::Kill), (it, FaultAction::Pause)]).collect();
+        let peers = [TaskChaosProcessRole::Worker, TaskChaosProcessRole::Master, TaskChaosProcessRole::Client]
+            .map(TaskChaosFaultTarget::Peer);
+        let targets = peers.into_iter().chain([TaskChaosFaultTarget::LeadingServer]);
+        let kinds: Vec<_> =
+            targets.flat_map(|it| [(it, TaskChaosFaultKind::Kill), (it, TaskChaosFaultKind::Pause)]).collect();
         let mut faults = kinds.repeat(options.rounds);
         faults.chunks_mut(kinds.len()).for_each(|round| rng.shuffle(round));
         let slice = options.tasks / faults.len().max(1) as u32;
         for (index, (target, action)) in (0..).zip(faults) {
             self.wait_for("a process to inject a fault into", |run| run.cluster.find(target, run.ledger.master, rng))?;
-            self.journal.record(&JournalEntry::Released((index + 1) * slice))?;
+            self.journal.record(&TaskChaosJournalEntry::Released((index + 1) * slice))?;
             // The fault may hit while the slice is still being submitted. Stragglers of earlier slices do not delay it.
             let (first, before) = (index * slice, self.ledger.finished);
             let (submitted, finished) =
@@ -108,14 +110,15 @@ impl ChaosRun {
                 (is_submitted && run.ledger.finished >= before + finished).then_some(())
             })?;
             let found = self.wait_for("a process", |run| run.cluster.find(target, run.ledger.master, rng))?;
-            let kills_client = (target, action) == (FaultTarget::Peer(PeerRole::Client), FaultAction::Kill);
+            let kills_client = (target, action)
+                == (TaskChaosFaultTarget::Peer(TaskChaosProcessRole::Client), TaskChaosFaultKind::Kill);
             let kill_lock = kills_client.then(|| self.journal.lock_kills()).transpose()?;
             self.cluster.inject(target, found, action)?;
             drop(kill_lock);
             let (seconds, open) = (self.started.elapsed().as_secs_f64(), self.ledger.released - self.ledger.finished);
             println!("{seconds:>6.1} s  {action:?} {target:?}, with {open} open tasks");
         }
-        self.journal.record(&JournalEntry::Released(options.tasks))?;
+        self.journal.record(&TaskChaosJournalEntry::Released(options.tasks))?;
         self.wait_for("all tasks to finish", |run| {
             (run.ledger.collected == options.tasks && run.cluster.is_healthy()).then_some(())
         })
@@ -125,14 +128,14 @@ impl ChaosRun {
     /// for any cleanup unless `is_passing`.
     fn shut_down(&mut self, is_passing: bool) -> TestResult<Vec<String>> {
         self.cluster.ensemble.wait_until_all_serve()?;
-        self.cluster.stop(PeerRole::Client, STALL_TIMEOUT)?;
+        self.cluster.stop(TaskChaosProcessRole::Client, STALL_TIMEOUT)?;
         let runtime = Runtime::new()?;
         let client = runtime.block_on(self.cluster.ensemble.connect())?;
         let mut left = runtime.block_on(remove_dead_letters(&client, &self.ledger))?;
         // Tasks must be gone while the workers still run, and the workers' znodes while a master still runs.
         let steps: [(&[&str], _); 3] = [
-            (&["/master", "/workers/*", "/assign/*"], Some(PeerRole::Worker)),
-            (&["/master"], Some(PeerRole::Master)),
+            (&["/master", "/workers/*", "/assign/*"], Some(TaskChaosProcessRole::Worker)),
+            (&["/master"], Some(TaskChaosProcessRole::Master)),
             (&[], None),
         ];
         for (allowed, next_to_stop) in steps {

@@ -10,7 +10,7 @@ use super::logs::CommittedTxns;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientLog, HistorySummary, ServiceHistory, SyncGuarantee};
+use crate::check::{self, ClientLog, ConsistencyCheckHistory, HistorySummary, SyncGuarantee};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -123,7 +123,7 @@ fn check_history(
     committed: Vec<TxnRecord>,
     guarantee: SyncGuarantee,
 ) -> TestResult<HistorySummary> {
-    let history = ServiceHistory { clients, committed };
+    let history = ConsistencyCheckHistory { clients, committed };
     let summary = check::check_with(&history, guarantee)?;
     println!("{} transactions, {summary:?}: no violation found", history.committed.len());
     if summary.writes < 100 || summary.reads < 100 || summary.syncs < 10 {

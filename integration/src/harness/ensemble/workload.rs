@@ -14,7 +14,7 @@ use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
 use crate::check::model_client::ReceivedFrame;
-use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
+use crate::check::{ClientLog, ClientRequest, ClientResponse, SansIoRecordingClient};
 use crate::harness::raw::RawConnection;
 
 /// Socket timeout, after which a client reconnects to a random member.
@@ -49,7 +49,7 @@ impl RandomWorkload {
         let client = |number: usize| {
             let shared = Arc::clone(&shared);
             let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
-            let model = ModelClient::new(format!("client {number}"), SESSION_TIMEOUT_MS);
+            let model = SansIoRecordingClient::new(format!("client {number}"), SESSION_TIMEOUT_MS);
             thread::spawn(move || {
                 WorkloadClient { shared, rng, model, number, write_counter: 0, surplus: Vec::new() }.run()
             })
@@ -84,7 +84,7 @@ impl RandomWorkload {
 struct WorkloadClient {
     shared: Arc<RandomWorkloadState>,
     rng: fastrand::Rng,
-    model: ModelClient,
+    model: SansIoRecordingClient,
     number: usize,
     write_counter: u64,
     /// Paths of the children beyond `MAX_CHILDREN`, which this client deletes next.

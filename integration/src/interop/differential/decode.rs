@@ -7,7 +7,7 @@ use menagerie_core::wire::{Acl, ErrorCode, Stat, WatchEventType};
 
 use super::canonical::ReplyCanonicalizer;
 use super::line::{FieldValue, TranscriptLine};
-use super::schema::{self, OpSpec, ReplyField};
+use super::schema::{self, OpWireFormat, ReplyFieldType};
 use super::text;
 
 /// The placeholder for a null string.
@@ -22,7 +22,12 @@ struct TranscriptLineBuilder<'a> {
 }
 
 /// Decodes the reply to the operation `spec`.
-pub fn reply(canonicalizer: &mut ReplyCanonicalizer, client: &str, spec: &OpSpec, frame: &Bytes) -> TranscriptLine {
+pub fn reply(
+    canonicalizer: &mut ReplyCanonicalizer,
+    client: &str,
+    spec: &OpWireFormat,
+    frame: &Bytes,
+) -> TranscriptLine {
     let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
         let header = ReplyHeader::decode(reader)?;
         writer.add("to", spec.name);
@@ -108,38 +113,38 @@ impl TranscriptLineBuilder<'_> {
         self.add(name, zxid);
     }
 
-    fn part(&mut self, reader: &mut JuteReader<'_>, part: ReplyField) -> Result<(), DecodeError> {
+    fn part(&mut self, reader: &mut JuteReader<'_>, part: ReplyFieldType) -> Result<(), DecodeError> {
         match part {
-            ReplyField::Path => {
+            ReplyFieldType::Path => {
                 let path = reader.str()?;
                 self.add("path", path.as_deref().unwrap_or(NULL));
             }
-            ReplyField::Data => {
+            ReplyFieldType::Data => {
                 let data = reader.buffer()?;
                 self.add("data", format_data(data.as_deref()));
             }
-            ReplyField::Stat => {
+            ReplyFieldType::Stat => {
                 let stat = Stat::decode(reader)?;
                 self.stat(&stat);
             }
-            ReplyField::Int(name) => {
+            ReplyFieldType::Int(name) => {
                 let number = reader.int()?;
                 self.add(name, number);
             }
-            ReplyField::Names(name) => {
+            ReplyFieldType::Names(name) => {
                 let names: Vec<Option<String>> = Vec::decode(reader)?;
                 self.list(name, names.into_iter().map(|name| name.unwrap_or_else(|| NULL.to_owned())).collect());
             }
-            ReplyField::Acl => {
+            ReplyFieldType::Acl => {
                 let acl: Vec<Acl> = Vec::decode(reader)?;
                 self.list("acl", acl.iter().map(text::acl_entry).collect());
             }
-            ReplyField::Identities => {
+            ReplyFieldType::Identities => {
                 let identities: Vec<ClientInfo> = Vec::decode(reader)?;
                 let text = |info: &ClientInfo| format!("{}:{}", info.auth_scheme, info.user);
                 self.list("identities", identities.iter().map(text).collect());
             }
-            ReplyField::Results => self.results(reader)?,
+            ReplyFieldType::Results => self.results(reader)?,
         }
         Ok(())
     }

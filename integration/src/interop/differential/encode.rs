@@ -10,14 +10,14 @@ use super::step::{ConnectParams, PasswordChoice, ScriptArg, ScriptOp, ScriptRequ
 
 /// The values that resolve a script's symbolic zxids on one server.
 #[derive(Debug, Clone, Copy)]
-pub struct ZxidContext {
+pub struct SymbolicZxidContext {
     /// The zxid from which a script's offsets, such as `+3`, are counted.
     pub base: i64,
     /// The last zxid that this client has seen.
     pub seen: i64,
 }
 
-impl ZxidContext {
+impl SymbolicZxidContext {
     fn resolve(self, zxid: ZxidArg) -> i64 {
         match zxid {
             ZxidArg::After(count) => self.base + count,
@@ -28,7 +28,7 @@ impl ZxidContext {
 }
 
 /// Encodes a request with the given xid.
-pub fn request(request: &ScriptRequest, xid: i32, zxids: ZxidContext) -> BytesMut {
+pub fn request(request: &ScriptRequest, xid: i32, zxids: SymbolicZxidContext) -> BytesMut {
     let mut body = BytesMut::new();
     body.put_int(xid);
     body.put_int(opcode(&request.op));
@@ -48,7 +48,7 @@ pub fn opcode(op: &ScriptOp) -> i32 {
 }
 
 /// Encodes a connect request for a client with the given session id and password.
-pub fn connect(connect: &ConnectParams, session: i64, own_password: &[u8], zxids: ZxidContext) -> Bytes {
+pub fn connect(connect: &ConnectParams, session: i64, own_password: &[u8], zxids: SymbolicZxidContext) -> Bytes {
     let session_id = if connect.resume { session } else { 0 };
     let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
     let password = match connect.password {
@@ -74,12 +74,12 @@ pub fn connect(connect: &ConnectParams, session: i64, own_password: &[u8], zxids
 }
 
 /// Encodes the arguments of an operation, except for the opcode of a raw one.
-fn arguments(out: &mut BytesMut, op: &ScriptOp, zxids: ZxidContext) {
+fn arguments(out: &mut BytesMut, op: &ScriptOp, zxids: SymbolicZxidContext) {
     let first = usize::from(op.spec.name == schema::RAW_OP);
     op.args.iter().skip(first).for_each(|arg| argument(out, arg, zxids));
 }
 
-fn argument(out: &mut BytesMut, arg: &ScriptArg, zxids: ZxidContext) {
+fn argument(out: &mut BytesMut, arg: &ScriptArg, zxids: SymbolicZxidContext) {
     match arg {
         ScriptArg::Str(string) => out.put_opt_str(string.as_deref()),
         ScriptArg::Data(data) => out.put_buffer(data.as_deref()),

@@ -23,7 +23,7 @@ use std::vec::IntoIter;
 
 use menagerie_core::wire::Acl;
 
-use super::schema::{self, RequestField};
+use super::schema::{self, RequestFieldType};
 use super::step::{
     ConnectParams, DifferentialScript, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ScriptStep, StepAction,
     ZxidArg,
@@ -125,31 +125,31 @@ fn op(name: &str, tokens: &mut StepTokens) -> Result<ScriptOp, String> {
     Ok(ScriptOp { spec, args })
 }
 
-fn argument(field: RequestField, tokens: &mut StepTokens) -> Result<ScriptArg, String> {
+fn argument(field: RequestFieldType, tokens: &mut StepTokens) -> Result<ScriptArg, String> {
     Ok(match field {
-        RequestField::Path | RequestField::Text => ScriptArg::Str(string(tokens)?),
-        RequestField::Data => ScriptArg::Data(data(tokens)?),
-        RequestField::Raw => ScriptArg::Raw(data(tokens)?.unwrap_or_default()),
-        RequestField::Acl => ScriptArg::Acl(acl(tokens)?),
-        RequestField::Watch => ScriptArg::Byte(match word(tokens)?.as_str() {
+        RequestFieldType::Path | RequestFieldType::Text => ScriptArg::Str(string(tokens)?),
+        RequestFieldType::Data => ScriptArg::Data(data(tokens)?),
+        RequestFieldType::Raw => ScriptArg::Raw(data(tokens)?.unwrap_or_default()),
+        RequestFieldType::Acl => ScriptArg::Acl(acl(tokens)?),
+        RequestFieldType::Watch => ScriptArg::Byte(match word(tokens)?.as_str() {
             "-" => 0,
             "watch" => 1,
             other => number(other)?,
         }),
-        RequestField::Named(names) => {
+        RequestFieldType::Named(names) => {
             let word = word(tokens)?;
             let named = names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value);
             ScriptArg::Int(named.map_or_else(|| number(&word), Ok)?)
         }
-        RequestField::Int => ScriptArg::Int(number(&word(tokens)?)?),
-        RequestField::Long => ScriptArg::Long(number(&word(tokens)?)?),
-        RequestField::Zxid => ScriptArg::Zxid(zxid(&word(tokens)?)?),
-        RequestField::Paths => ScriptArg::Paths(list(tokens, |token| match token {
+        RequestFieldType::Int => ScriptArg::Int(number(&word(tokens)?)?),
+        RequestFieldType::Long => ScriptArg::Long(number(&word(tokens)?)?),
+        RequestFieldType::Zxid => ScriptArg::Zxid(zxid(&word(tokens)?)?),
+        RequestFieldType::Paths => ScriptArg::Paths(list(tokens, |token| match token {
             ScriptToken::Word(word) if word == "null" => Ok(None),
             ScriptToken::Word(string) | ScriptToken::Quoted(string) => Ok(Some(string)),
             ScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
         })?),
-        RequestField::Ops => {
+        RequestFieldType::Ops => {
             let mut ops = Vec::new();
             while tokens.next_if_eq(&ScriptToken::Bracket('(')).is_some() {
                 ops.push(op(&word(tokens)?, tokens)?);

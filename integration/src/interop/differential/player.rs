@@ -14,9 +14,9 @@ use menagerie_core::wire::proto::{ReplyHeader, xid};
 
 use super::canonical::ReplyCanonicalizer;
 use super::decode;
-use super::encode::{self, ZxidContext};
+use super::encode::{self, SymbolicZxidContext};
 use super::line::TranscriptLine;
-use super::schema::{self, OpSpec};
+use super::schema::{self, OpWireFormat};
 use super::step::{ConnectParams, ScriptOp, ScriptRequest, ScriptStep, StepAction};
 use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::raw::{RawConnection, is_hang_up};
@@ -51,7 +51,7 @@ struct ScriptClient {
     abandoned_sessions: Vec<(i64, Bytes)>,
     next_xid: i32,
     last_zxid: i64,
-    pending: VecDeque<(i32, &'static OpSpec)>,
+    pending: VecDeque<(i32, &'static OpWireFormat)>,
 }
 
 impl ScriptPlayer {
@@ -71,7 +71,7 @@ impl ScriptPlayer {
     pub fn begin(&mut self, step: &ScriptStep) -> io::Result<()> {
         let base = self.recorder.canonicalizer.base();
         let client = self.clients.entry(step.client.clone()).or_default();
-        let zxids = ZxidContext { base, seen: client.last_zxid };
+        let zxids = SymbolicZxidContext { base, seen: client.last_zxid };
         match &step.action {
             StepAction::Connect(connect) => client.connect(self.port, connect, zxids),
             StepAction::Drop => {
@@ -109,7 +109,7 @@ impl ScriptPlayer {
         let ping = encode::request(
             &ScriptRequest::from(ScriptOp::new("ping", Vec::new())),
             xid::PING,
-            ZxidContext { base: 0, seen: 0 },
+            SymbolicZxidContext { base: 0, seen: 0 },
         );
         for client in self.clients.values_mut().filter(|client| client.is_idle()) {
             if let Some(connection) = client.connection.as_mut() {
@@ -174,7 +174,7 @@ impl ScriptClient {
 
     /// Closes the session, first resuming it on a new connection if the current one is unusable.
     fn close_session(&mut self, port: u16, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
-        let zxids = ZxidContext { base: 0, seen: 0 };
+        let zxids = SymbolicZxidContext { base: 0, seen: 0 };
         if !self.is_idle() {
             let resume = ConnectParams { resume: true, ..ConnectParams::default() };
             self.connect(port, &resume, zxids)?;
@@ -184,7 +184,7 @@ impl ScriptClient {
         self.read_replies(recorder, name)
     }
 
-    fn connect(&mut self, port: u16, connect: &ConnectParams, zxids: ZxidContext) -> io::Result<()> {
+    fn connect(&mut self, port: u16, connect: &ConnectParams, zxids: SymbolicZxidContext) -> io::Result<()> {
         let mut connection = RawConnection::open(port)?;
         connection.send_bytes(&encode::connect(connect, self.session, &self.password, zxids))?;
         if connect.resume {
@@ -195,7 +195,7 @@ impl ScriptClient {
         Ok(())
     }
 
-    fn send_request(&mut self, request: &ScriptRequest, zxids: ZxidContext) {
+    fn send_request(&mut self, request: &ScriptRequest, zxids: SymbolicZxidContext) {
         let xid = request.xid.or(request.op.spec.xid).unwrap_or_else(|| {
             self.next_xid += 1;
             self.next_xid
@@ -291,7 +291,7 @@ impl ScriptClient {
 
     /// Removes the outstanding request with this xid. Returns the number of earlier outstanding requests, and its
     /// operation.
-    fn take_pending(&mut self, xid: i32) -> Option<(usize, &'static OpSpec)> {
+    fn take_pending(&mut self, xid: i32) -> Option<(usize, &'static OpWireFormat)> {
         let index = self.pending.iter().position(|(sent_xid, _)| *sent_xid == xid)?;
         self.pending.remove(index).map(|(_, spec)| (index, spec))
     }

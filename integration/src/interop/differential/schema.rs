@@ -5,7 +5,7 @@
 
 /// The type of a field in a request record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RequestField {
+pub enum RequestFieldType {
     /// A nullable string that holds a path.
     Path,
     /// Any other nullable string.
@@ -37,7 +37,7 @@ pub type ValueNames = &'static [(&'static str, i32)];
 
 /// The type of a field in a reply record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplyField {
+pub enum ReplyFieldType {
     /// A nullable string.
     Path,
     /// A nullable buffer.
@@ -58,7 +58,7 @@ pub enum ReplyField {
 
 /// The wire format of one operation.
 #[derive(Debug, PartialEq, Eq)]
-pub struct OpSpec {
+pub struct OpWireFormat {
     /// The operation's name in scripts.
     pub name: &'static str,
     /// The opcode.
@@ -66,12 +66,12 @@ pub struct OpSpec {
     /// The operation's reserved xid, or `None` if it uses the client's next xid.
     pub xid: Option<i32>,
     /// The fields of the request, in wire order.
-    pub request: &'static [RequestField],
+    pub request: &'static [RequestFieldType],
     /// The fields of the reply, in wire order.
-    pub reply: &'static [ReplyField],
+    pub reply: &'static [ReplyFieldType],
 }
 
-const FLAGS: RequestField = RequestField::Named(&[
+const FLAGS: RequestFieldType = RequestFieldType::Named(&[
     ("persistent", 0),
     ("ephemeral", 1),
     ("sequential", 2),
@@ -80,34 +80,49 @@ const FLAGS: RequestField = RequestField::Named(&[
     ("ttl", 5),
     ("sequential_ttl", 6),
 ]);
-const VERSION: RequestField = RequestField::Named(&[("any", -1)]);
-const WATCHER_TYPE: RequestField =
-    RequestField::Named(&[("children", 1), ("data", 2), ("any", 3), ("persistent", 4), ("persistent_recursive", 5)]);
-const WATCH_MODE: RequestField = RequestField::Named(&[("persistent", 0), ("persistent_recursive", 1)]);
+const VERSION: RequestFieldType = RequestFieldType::Named(&[("any", -1)]);
+const WATCHER_TYPE: RequestFieldType = RequestFieldType::Named(&[
+    ("children", 1),
+    ("data", 2),
+    ("any", 3),
+    ("persistent", 4),
+    ("persistent_recursive", 5),
+]);
+const WATCH_MODE: RequestFieldType = RequestFieldType::Named(&[("persistent", 0), ("persistent_recursive", 1)]);
 
-const CREATE: &[RequestField] = &[RequestField::Path, RequestField::Data, RequestField::Acl, FLAGS];
-const PATH: &[RequestField] = &[RequestField::Path];
-const PATH_WATCH: &[RequestField] = &[RequestField::Path, RequestField::Watch];
-const PATH_VERSION: &[RequestField] = &[RequestField::Path, VERSION];
-const PATH_STAT: &[ReplyField] = &[ReplyField::Path, ReplyField::Stat];
-const STAT: &[ReplyField] = &[ReplyField::Stat];
-const SET_WATCHES: &[RequestField] =
-    &[RequestField::Zxid, RequestField::Paths, RequestField::Paths, RequestField::Paths];
-const SET_WATCHES2: &[RequestField] = &[
-    RequestField::Zxid,
-    RequestField::Paths,
-    RequestField::Paths,
-    RequestField::Paths,
-    RequestField::Paths,
-    RequestField::Paths,
+const CREATE: &[RequestFieldType] = &[RequestFieldType::Path, RequestFieldType::Data, RequestFieldType::Acl, FLAGS];
+const PATH: &[RequestFieldType] = &[RequestFieldType::Path];
+const PATH_WATCH: &[RequestFieldType] = &[RequestFieldType::Path, RequestFieldType::Watch];
+const PATH_VERSION: &[RequestFieldType] = &[RequestFieldType::Path, VERSION];
+const PATH_STAT: &[ReplyFieldType] = &[ReplyFieldType::Path, ReplyFieldType::Stat];
+const STAT: &[ReplyFieldType] = &[ReplyFieldType::Stat];
+const SET_WATCHES: &[RequestFieldType] =
+    &[RequestFieldType::Zxid, RequestFieldType::Paths, RequestFieldType::Paths, RequestFieldType::Paths];
+const SET_WATCHES2: &[RequestFieldType] = &[
+    RequestFieldType::Zxid,
+    RequestFieldType::Paths,
+    RequestFieldType::Paths,
+    RequestFieldType::Paths,
+    RequestFieldType::Paths,
+    RequestFieldType::Paths,
 ];
 
-const fn op(name: &'static str, code: i32, request: &'static [RequestField], reply: &'static [ReplyField]) -> OpSpec {
-    OpSpec { name, code, xid: None, request, reply }
+const fn op(
+    name: &'static str,
+    code: i32,
+    request: &'static [RequestFieldType],
+    reply: &'static [ReplyFieldType],
+) -> OpWireFormat {
+    OpWireFormat { name, code, xid: None, request, reply }
 }
 
-const fn with_reserved_xid(name: &'static str, code: i32, xid: i32, request: &'static [RequestField]) -> OpSpec {
-    OpSpec { name, code, xid: Some(xid), request, reply: &[] }
+const fn with_reserved_xid(
+    name: &'static str,
+    code: i32,
+    xid: i32,
+    request: &'static [RequestFieldType],
+) -> OpWireFormat {
+    OpWireFormat { name, code, xid: Some(xid), request, reply: &[] }
 }
 
 /// The name of the pseudo-operation that sends an arbitrary opcode, given as its first argument, with arbitrary bytes.
@@ -117,55 +132,55 @@ pub const RAW_OP: &str = "op";
 pub const CHECK: &str = "check";
 
 /// All client operations.
-pub const OPS: &[OpSpec] = &[
-    op("create", 1, CREATE, &[ReplyField::Path]),
+pub const OPS: &[OpWireFormat] = &[
+    op("create", 1, CREATE, &[ReplyFieldType::Path]),
     op("create2", 15, CREATE, PATH_STAT),
     op("createContainer", 19, CREATE, PATH_STAT),
     op(
         "createTTL",
         21,
-        &[RequestField::Path, RequestField::Data, RequestField::Acl, FLAGS, RequestField::Long],
+        &[RequestFieldType::Path, RequestFieldType::Data, RequestFieldType::Acl, FLAGS, RequestFieldType::Long],
         PATH_STAT,
     ),
     op("delete", 2, PATH_VERSION, &[]),
     op("exists", 3, PATH_WATCH, STAT),
-    op("getData", 4, PATH_WATCH, &[ReplyField::Data, ReplyField::Stat]),
-    op("setData", 5, &[RequestField::Path, RequestField::Data, VERSION], STAT),
-    op("getACL", 6, PATH, &[ReplyField::Acl, ReplyField::Stat]),
-    op("setACL", 7, &[RequestField::Path, RequestField::Acl, VERSION], STAT),
-    op("getChildren", 8, PATH_WATCH, &[ReplyField::Names("children")]),
-    op("getChildren2", 12, PATH_WATCH, &[ReplyField::Names("children"), ReplyField::Stat]),
-    op("sync", 9, PATH, &[ReplyField::Path]),
+    op("getData", 4, PATH_WATCH, &[ReplyFieldType::Data, ReplyFieldType::Stat]),
+    op("setData", 5, &[RequestFieldType::Path, RequestFieldType::Data, VERSION], STAT),
+    op("getACL", 6, PATH, &[ReplyFieldType::Acl, ReplyFieldType::Stat]),
+    op("setACL", 7, &[RequestFieldType::Path, RequestFieldType::Acl, VERSION], STAT),
+    op("getChildren", 8, PATH_WATCH, &[ReplyFieldType::Names("children")]),
+    op("getChildren2", 12, PATH_WATCH, &[ReplyFieldType::Names("children"), ReplyFieldType::Stat]),
+    op("sync", 9, PATH, &[ReplyFieldType::Path]),
     op(CHECK, 13, PATH_VERSION, &[]),
-    op("multi", 14, &[RequestField::Ops], &[ReplyField::Results]),
-    op("multiRead", 22, &[RequestField::Ops], &[ReplyField::Results]),
+    op("multi", 14, &[RequestFieldType::Ops], &[ReplyFieldType::Results]),
+    op("multiRead", 22, &[RequestFieldType::Ops], &[ReplyFieldType::Results]),
     op(
         "reconfig",
         16,
-        &[RequestField::Text, RequestField::Text, RequestField::Text, RequestField::Long],
-        &[ReplyField::Data, ReplyField::Stat],
+        &[RequestFieldType::Text, RequestFieldType::Text, RequestFieldType::Text, RequestFieldType::Long],
+        &[ReplyFieldType::Data, ReplyFieldType::Stat],
     ),
-    op("checkWatches", 17, &[RequestField::Path, WATCHER_TYPE], &[]),
-    op("removeWatches", 18, &[RequestField::Path, WATCHER_TYPE], &[]),
-    op("addWatch", 106, &[RequestField::Path, WATCH_MODE], &[ReplyField::Int("result")]),
-    op("getEphemerals", 103, PATH, &[ReplyField::Names("ephemerals")]),
-    op("getAllChildrenNumber", 104, PATH, &[ReplyField::Int("total")]),
-    op("whoAmI", 107, &[], &[ReplyField::Identities]),
-    op("sasl", 102, &[RequestField::Data], &[ReplyField::Data]),
+    op("checkWatches", 17, &[RequestFieldType::Path, WATCHER_TYPE], &[]),
+    op("removeWatches", 18, &[RequestFieldType::Path, WATCHER_TYPE], &[]),
+    op("addWatch", 106, &[RequestFieldType::Path, WATCH_MODE], &[ReplyFieldType::Int("result")]),
+    op("getEphemerals", 103, PATH, &[ReplyFieldType::Names("ephemerals")]),
+    op("getAllChildrenNumber", 104, PATH, &[ReplyFieldType::Int("total")]),
+    op("whoAmI", 107, &[], &[ReplyFieldType::Identities]),
+    op("sasl", 102, &[RequestFieldType::Data], &[ReplyFieldType::Data]),
     op("closeSession", -11, &[], &[]),
-    op(RAW_OP, 0, &[RequestField::Int, RequestField::Raw], &[]),
+    op(RAW_OP, 0, &[RequestFieldType::Int, RequestFieldType::Raw], &[]),
     with_reserved_xid("ping", 11, -2, &[]),
-    with_reserved_xid("auth", 100, -4, &[RequestField::Int, RequestField::Text, RequestField::Data]),
+    with_reserved_xid("auth", 100, -4, &[RequestFieldType::Int, RequestFieldType::Text, RequestFieldType::Data]),
     with_reserved_xid("setWatches", 101, -8, SET_WATCHES),
     with_reserved_xid("setWatches2", 105, -8, SET_WATCHES2),
 ];
 
 /// Returns the operation with this opcode.
-pub fn by_opcode(code: i32) -> Option<&'static OpSpec> {
+pub fn by_opcode(code: i32) -> Option<&'static OpWireFormat> {
     OPS.iter().find(|spec| spec.code == code && spec.name != RAW_OP)
 }
 
 /// Returns the operation with this name.
-pub fn by_name(name: &str) -> Option<&'static OpSpec> {
+pub fn by_name(name: &str) -> Option<&'static OpWireFormat> {
     OPS.iter().find(|spec| spec.name == name)
 }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use menagerie_core::wire::Acl;
 
-use super::schema::{self, OpSpec, RequestField};
+use super::schema::{self, OpWireFormat, RequestFieldType};
 use super::text;
 
 /// A differential test: the server settings and the steps.
@@ -87,7 +87,7 @@ pub struct ScriptRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScriptOp {
     /// The operation's wire format.
-    pub spec: &'static OpSpec,
+    pub spec: &'static OpWireFormat,
     /// The arguments.
     pub args: Vec<ScriptArg>,
 }
@@ -270,7 +270,7 @@ impl Display for ZxidArg {
     }
 }
 
-fn argument(field: RequestField, arg: &ScriptArg) -> String {
+fn argument(field: RequestFieldType, arg: &ScriptArg) -> String {
     match arg {
         ScriptArg::Str(string) => text::string(string.as_deref()),
         ScriptArg::Data(data) => text::data(data.as_deref()),
@@ -280,7 +280,7 @@ fn argument(field: RequestField, arg: &ScriptArg) -> String {
         ScriptArg::Byte(1) => "watch".to_owned(),
         ScriptArg::Byte(byte) => byte.to_string(),
         ScriptArg::Int(number) => {
-            let RequestField::Named(names) = field else { return number.to_string() };
+            let RequestFieldType::Named(names) = field else { return number.to_string() };
             let name = names.iter().find(|(_, value)| value == number);
             name.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
         }

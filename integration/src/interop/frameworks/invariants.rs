@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::journal::{JournalEvent, JournalLine, side};
+use super::journal::{InteropJournalEvent, InteropJournalLine, side};
 
 /// A resource that a process holds, according to the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JournalHold {
+pub struct JournaledResourceHold {
     /// The name of the holding process.
     pub process: String,
     /// The recipe-specific subject, such as `read` or `write`.
@@ -15,23 +15,26 @@ pub struct JournalHold {
 
 /// Checks that `are_compatible` accepts every set of simultaneous holds. A process's holds end when it is killed.
 /// Returns the number of processes that were killed while holding.
-pub fn check_holders(lines: &[JournalLine], are_compatible: impl Fn(&[JournalHold]) -> bool) -> Result<usize, String> {
-    let mut held: Vec<JournalHold> = Vec::new();
+pub fn check_holders(
+    lines: &[InteropJournalLine],
+    are_compatible: impl Fn(&[JournaledResourceHold]) -> bool,
+) -> Result<usize, String> {
+    let mut held: Vec<JournaledResourceHold> = Vec::new();
     let mut died_holding = 0;
     for line in lines {
-        let this = JournalHold { process: line.process.clone(), subject: line.subject.clone() };
+        let this = JournaledResourceHold { process: line.process.clone(), subject: line.subject.clone() };
         match line.event {
-            JournalEvent::Begin => {
+            InteropJournalEvent::Begin => {
                 held.push(this);
                 if !are_compatible(&held) {
                     return Err(format!("incompatible holders after {line:?}: {held:#?}"));
                 }
             }
-            JournalEvent::End => match held.iter().position(|holding| *holding == this) {
+            InteropJournalEvent::End => match held.iter().position(|holding| *holding == this) {
                 Some(at) => drop(held.remove(at)),
                 None => return Err(format!("release without an acquisition: {line:?}")),
             },
-            JournalEvent::Dead => {
+            InteropJournalEvent::Dead => {
                 let before = held.len();
                 held.retain(|holding| holding.process != line.process);
                 died_holding += usize::from(held.len() < before);
@@ -44,9 +47,9 @@ pub fn check_holders(lines: &[JournalLine], are_compatible: impl Fn(&[JournalHol
 
 /// Checks that an exclusive holder's token exceeds all earlier tokens, and that a shared holder's token exceeds all
 /// earlier exclusive ones.
-pub fn check_tokens(lines: &[JournalLine], is_shared: impl Fn(&str) -> bool) -> Result<(), String> {
+pub fn check_tokens(lines: &[InteropJournalLine], is_shared: impl Fn(&str) -> bool) -> Result<(), String> {
     let (mut highest, mut highest_exclusive) = (0, 0);
-    for line in lines.iter().filter(|line| line.event == JournalEvent::Begin) {
+    for line in lines.iter().filter(|line| line.event == InteropJournalEvent::Begin) {
         let shared = is_shared(&line.subject);
         let floor = if shared { highest_exclusive } else { highest };
         if line.number <= floor {
@@ -61,8 +64,9 @@ pub fn check_tokens(lines: &[JournalLine], is_shared: impl Fn(&str) -> bool) -> 
 }
 
 /// Counts the handovers between different processes, and how many of them were between Java and Rust.
-pub fn handovers(lines: &[JournalLine]) -> (usize, usize) {
-    let begun: Vec<&JournalLine> = lines.iter().filter(|line| line.event == JournalEvent::Begin).collect();
+pub fn handovers(lines: &[InteropJournalLine]) -> (usize, usize) {
+    let begun: Vec<&InteropJournalLine> =
+        lines.iter().filter(|line| line.event == InteropJournalEvent::Begin).collect();
     let pairs = || begun.windows(2).filter_map(|pair| Some((pair.first()?, pair.last()?)));
     let all = pairs().filter(|(one, next)| one.process != next.process).count();
     (all, pairs().filter(|(one, next)| one.side() != next.side()).count())
@@ -70,17 +74,17 @@ pub fn handovers(lines: &[JournalLine]) -> (usize, usize) {
 
 /// Counts the items delivered to a process other than their producer, and how many of them crossed between Java and
 /// Rust. An item's name starts with its producer's name.
-pub fn cross_deliveries(lines: &[JournalLine]) -> (usize, usize) {
-    count_crossings(lines, JournalEvent::Begin)
+pub fn cross_deliveries(lines: &[InteropJournalLine]) -> (usize, usize) {
+    count_crossings(lines, InteropJournalEvent::Begin)
 }
 
 /// Counts the observations of another process's service instance, and how many of them crossed between Java and Rust.
 /// The subject of each observation starts with the name of the publishing process.
-pub fn cross_observations(lines: &[JournalLine]) -> (usize, usize) {
-    count_crossings(lines, JournalEvent::Seen)
+pub fn cross_observations(lines: &[InteropJournalLine]) -> (usize, usize) {
+    count_crossings(lines, InteropJournalEvent::Seen)
 }
 
-fn count_crossings(lines: &[JournalLine], event: JournalEvent) -> (usize, usize) {
+fn count_crossings(lines: &[InteropJournalLine], event: InteropJournalEvent) -> (usize, usize) {
     let matching_lines = || lines.iter().filter(|line| line.event == event);
     let all = matching_lines().filter(|line| line.subject.split('/').next() != Some(line.process.as_str())).count();
     (all, matching_lines().filter(|line| side(&line.subject) != line.side()).count())
@@ -88,14 +92,14 @@ fn count_crossings(lines: &[JournalLine], event: JournalEvent) -> (usize, usize)
 
 /// Checks a counter that went from 0 to `sum`. Every increment must return a distinct value, and only increments that a
 /// kill interrupted may be unaccounted for.
-pub fn check_sum(lines: &[JournalLine], sum: i64) -> Result<(), String> {
-    let of = |event: JournalEvent| lines.iter().filter(move |line| line.event == event);
-    let numbers: BTreeSet<i64> = of(JournalEvent::Added).map(|line| line.number).collect();
-    let added = of(JournalEvent::Added).count();
+pub fn check_sum(lines: &[InteropJournalLine], sum: i64) -> Result<(), String> {
+    let of = |event: InteropJournalEvent| lines.iter().filter(move |line| line.event == event);
+    let numbers: BTreeSet<i64> = of(InteropJournalEvent::Added).map(|line| line.number).collect();
+    let added = of(InteropJournalEvent::Added).count();
     if numbers.len() != added || numbers.first().is_some_and(|first| *first < 1) {
         return Err(format!("{added} increments returned {} distinct values", numbers.len()));
     }
-    let pending = of(JournalEvent::Adding).count() - added;
+    let pending = of(InteropJournalEvent::Adding).count() - added;
     let (min, max) = (added as i64, (added + pending) as i64);
     if sum < min || sum > max || numbers.last().is_some_and(|last| *last > sum) {
         return Err(format!("the counter is {sum} after {added} confirmed and {pending} interrupted increments"));
@@ -105,7 +109,7 @@ pub fn check_sum(lines: &[JournalLine], sum: i64) -> Result<(), String> {
 
 /// Checks that every enqueued item was processed. An item may only be redelivered if it was not acknowledged, and if
 /// any process that finished it has been killed. Returns the number of items and of redeliveries.
-pub fn check_items(lines: &[JournalLine]) -> Result<(usize, usize), String> {
+pub fn check_items(lines: &[InteropJournalLine]) -> Result<(usize, usize), String> {
     let (mut put, mut begun, mut acked, mut dead) =
         (BTreeSet::new(), BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut ended = BTreeMap::new();
@@ -113,17 +117,17 @@ pub fn check_items(lines: &[JournalLine]) -> Result<(usize, usize), String> {
     for line in lines {
         let (process, item) = (line.process.as_str(), line.subject.as_str());
         match line.event {
-            JournalEvent::Begin => {
+            InteropJournalEvent::Begin => {
                 let may_deliver = ended.get(item).is_none_or(|last| dead.contains(last)) && !acked.contains(item);
                 if !may_deliver {
                     return Err(format!("a completed item was redelivered: {line:?}"));
                 }
                 redeliveries += usize::from(!begun.insert(item));
             }
-            JournalEvent::End => _ = ended.insert(item, process),
-            JournalEvent::Acked => _ = acked.insert(item),
-            JournalEvent::Dead => _ = dead.insert(process),
-            JournalEvent::Put => _ = put.insert(item),
+            InteropJournalEvent::End => _ = ended.insert(item, process),
+            InteropJournalEvent::Acked => _ = acked.insert(item),
+            InteropJournalEvent::Dead => _ = dead.insert(process),
+            InteropJournalEvent::Put => _ = put.insert(item),
             _ => {}
         }
     }
@@ -138,13 +142,13 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn lines(text: &str) -> Vec<JournalLine> {
+    fn lines(text: &str) -> Vec<InteropJournalLine> {
         text.split(", ").map(|line| line.parse().unwrap()).collect()
     }
 
     #[test]
     fn detects_two_holders_unless_one_was_killed() {
-        let is_exclusive = |held: &[JournalHold]| held.len() < 2;
+        let is_exclusive = |held: &[JournaledResourceHold]| held.len() < 2;
         assert_eq!(check_holders(&lines("begin a - 1, end a - 0, begin b - 2, end b - 0"), is_exclusive), Ok(0));
         assert_eq!(check_holders(&lines("begin a - 1, dead a - 0, begin b - 2, end b - 0"), is_exclusive), Ok(1));
         assert!(check_holders(&lines("begin a - 1, begin b - 2, end a - 0, end b - 0"), is_exclusive).is_err());

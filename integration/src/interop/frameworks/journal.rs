@@ -13,9 +13,9 @@ const FILE: &str = "journal";
 
 /// One entry of the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JournalLine {
+pub struct InteropJournalLine {
     /// The kind of event.
-    pub event: JournalEvent,
+    pub event: InteropJournalEvent,
     /// The process, as `SIDE-NUMBER.INCARNATION`, where the side is `java` or `rust`.
     pub process: String,
     /// The recipe-specific subject, such as a lock mode or a queue item.
@@ -26,7 +26,7 @@ pub struct JournalLine {
 
 /// The kind of event that a journal line reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JournalEvent {
+pub enum InteropJournalEvent {
     /// The process has acquired the resource.
     Begin,
     /// The process keeps holding the resource until it is killed, as the test requested.
@@ -49,20 +49,20 @@ pub enum JournalEvent {
     Dead,
 }
 
-const EVENT_NAMES: [(JournalEvent, &str); 10] = [
-    (JournalEvent::Begin, "begin"),
-    (JournalEvent::Frozen, "frozen"),
-    (JournalEvent::End, "end"),
-    (JournalEvent::Acked, "acked"),
-    (JournalEvent::Adding, "adding"),
-    (JournalEvent::Added, "added"),
-    (JournalEvent::Put, "put"),
-    (JournalEvent::Seen, "seen"),
-    (JournalEvent::Gone, "gone"),
-    (JournalEvent::Dead, "dead"),
+const EVENT_NAMES: [(InteropJournalEvent, &str); 10] = [
+    (InteropJournalEvent::Begin, "begin"),
+    (InteropJournalEvent::Frozen, "frozen"),
+    (InteropJournalEvent::End, "end"),
+    (InteropJournalEvent::Acked, "acked"),
+    (InteropJournalEvent::Adding, "adding"),
+    (InteropJournalEvent::Added, "added"),
+    (InteropJournalEvent::Put, "put"),
+    (InteropJournalEvent::Seen, "seen"),
+    (InteropJournalEvent::Gone, "gone"),
+    (InteropJournalEvent::Dead, "dead"),
 ];
 
-impl JournalLine {
+impl InteropJournalLine {
     /// Returns the implementation that the process uses: `java` or `rust`.
     pub fn side(&self) -> &str {
         side(&self.process)
@@ -74,7 +74,7 @@ pub fn side(process: &str) -> &str {
     process.split('-').next().unwrap_or_default()
 }
 
-impl FromStr for JournalLine {
+impl FromStr for InteropJournalLine {
     type Err = io::Error;
 
     fn from_str(line: &str) -> io::Result<Self> {
@@ -83,17 +83,17 @@ impl FromStr for JournalLine {
         let [event, process, subject, number] = words.as_slice() else { return Err(bad()) };
         let event = EVENT_NAMES.iter().find(|(_, word)| word == event).ok_or_else(bad)?.0;
         let number = number.parse().map_err(|_| bad())?;
-        Ok(JournalLine { event, process: (*process).to_owned(), subject: (*subject).to_owned(), number })
+        Ok(InteropJournalLine { event, process: (*process).to_owned(), subject: (*subject).to_owned(), number })
     }
 }
 
 /// A handle for appending to the journal.
 #[derive(Debug)]
-pub struct JournalWriter {
+pub struct InteropJournalWriter {
     file: File,
 }
 
-impl JournalWriter {
+impl InteropJournalWriter {
     /// Opens or creates the journal in `folder`.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let file = File::options().create(true).append(true).open(folder.join(FILE))?;
@@ -101,7 +101,7 @@ impl JournalWriter {
     }
 
     /// Appends a line.
-    pub fn write(&self, event: JournalEvent, process: &str, subject: &str, number: i64) -> io::Result<()> {
+    pub fn write(&self, event: InteropJournalEvent, process: &str, subject: &str, number: i64) -> io::Result<()> {
         let word = EVENT_NAMES.iter().find(|(each, _)| *each == event).map_or("", |(_, word)| word);
         (&self.file).write_all(format!("{word} {process} {subject} {number}\n").as_bytes())
     }
@@ -109,21 +109,21 @@ impl JournalWriter {
 
 /// Reads the journal while other processes append to it.
 #[derive(Debug)]
-pub struct JournalReader {
+pub struct InteropJournalReader {
     file: File,
     /// The start of a line whose end has not been read yet.
     partial: String,
-    lines: Vec<JournalLine>,
+    lines: Vec<InteropJournalLine>,
 }
 
-impl JournalReader {
+impl InteropJournalReader {
     /// Opens the existing journal in `folder`.
     pub fn open(folder: &Path) -> io::Result<Self> {
         Ok(Self { file: File::open(folder.join(FILE))?, partial: String::new(), lines: Vec::new() })
     }
 
     /// Returns all complete lines written so far.
-    pub fn lines(&mut self) -> io::Result<&[JournalLine]> {
+    pub fn lines(&mut self) -> io::Result<&[InteropJournalLine]> {
         self.file.read_to_string(&mut self.partial)?;
         if let Some((whole, rest)) = self.partial.rsplit_once('\n') {
             for line in whole.lines() {
@@ -143,14 +143,17 @@ mod tests {
     #[test]
     fn line_round_trips_through_the_file() {
         let folder = tempfile::tempdir().unwrap();
-        let mut journal = JournalWriter::open(folder.path()).unwrap();
-        let mut reader = JournalReader::open(folder.path()).unwrap();
-        journal.write(JournalEvent::Begin, "java-0.1", "read", 7).unwrap();
+        let mut journal = InteropJournalWriter::open(folder.path()).unwrap();
+        let mut reader = InteropJournalReader::open(folder.path()).unwrap();
+        journal.write(InteropJournalEvent::Begin, "java-0.1", "read", 7).unwrap();
         journal.file.write_all(b"end java-0.1 re").unwrap();
-        let begin = "begin java-0.1 read 7".parse::<JournalLine>().unwrap();
+        let begin = "begin java-0.1 read 7".parse::<InteropJournalLine>().unwrap();
         assert_eq!(reader.lines().unwrap(), std::slice::from_ref(&begin), "a partial line is not returned");
         journal.file.write_all(b"ad 0\n").unwrap();
         assert_eq!(reader.lines().unwrap(), [begin, "end java-0.1 read 0".parse().unwrap()]);
-        assert!("begin java-0.1 read".parse::<JournalLine>().is_err() && "began a b 1".parse::<JournalLine>().is_err());
+        assert!(
+            "begin java-0.1 read".parse::<InteropJournalLine>().is_err()
+                && "began a b 1".parse::<InteropJournalLine>().is_err()
+        );
     }
 }

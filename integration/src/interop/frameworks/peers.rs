@@ -1,4 +1,5 @@
-//! Runs Curator processes and Menagerie processes that contend on one recipe and write to a shared [`JournalWriter`].
+//! Runs Curator processes and Menagerie processes that contend on one recipe and write to a shared
+//! [`InteropJournalWriter`].
 //!
 //! Any process can be killed and restarted. Dropping the group kills all of its processes.
 
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::CuratorInstall;
-use super::journal::{JournalEvent, JournalLine, JournalReader, JournalWriter};
+use super::journal::{InteropJournalEvent, InteropJournalLine, InteropJournalReader, InteropJournalWriter};
 use crate::harness::process::KillOnDrop;
 use crate::harness::wait;
 
@@ -33,8 +34,8 @@ pub struct RecipePeerGroup {
     recipe: &'static str,
     hosts: String,
     folder: TempDir,
-    journal: JournalWriter,
-    reader: JournalReader,
+    journal: InteropJournalWriter,
+    reader: InteropJournalReader,
 }
 
 #[derive(Debug)]
@@ -64,8 +65,8 @@ impl RecipePeerGroup {
         hosts: String,
     ) -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let journal = JournalWriter::open(folder.path())?;
-        let reader = JournalReader::open(folder.path())?;
+        let journal = InteropJournalWriter::open(folder.path())?;
+        let reader = InteropJournalReader::open(folder.path())?;
         let (curator, harness_binary) = (curator.clone(), harness_binary.to_owned());
         let mut group = Self { peers: Vec::new(), curator, harness_binary, recipe, hosts, folder, journal, reader };
         for number in 0..2 * PEERS_PER_SIDE {
@@ -82,7 +83,11 @@ impl RecipePeerGroup {
     }
 
     /// Waits until the journal satisfies `condition`. Fails if a process exits or the journal stops growing.
-    pub fn wait_until(&mut self, description: &str, condition: impl Fn(&[JournalLine]) -> bool) -> io::Result<()> {
+    pub fn wait_until(
+        &mut self,
+        description: &str,
+        condition: impl Fn(&[InteropJournalLine]) -> bool,
+    ) -> io::Result<()> {
         let mut seen = (0, Instant::now());
         loop {
             let lines = self.reader.lines()?;
@@ -111,8 +116,9 @@ impl RecipePeerGroup {
     pub fn wait_for_all(&mut self) -> io::Result<()> {
         let names: Vec<String> = self.peers.iter().map(RecipePeerProcess::name).collect();
         self.wait_until("every process has held the resource", |lines| {
-            let has_held =
-                |name: &String| lines.iter().any(|line| line.event == JournalEvent::Begin && line.process == *name);
+            let has_held = |name: &String| {
+                lines.iter().any(|line| line.event == InteropJournalEvent::Begin && line.process == *name)
+            };
             names.iter().all(has_held)
         })
     }
@@ -125,13 +131,13 @@ impl RecipePeerGroup {
         if is_holding {
             File::create(&freeze)?;
             self.wait_until("the process freezes as the holder", |lines| {
-                lines.iter().any(|line| line.process == name && line.event == JournalEvent::Frozen)
+                lines.iter().any(|line| line.process == name && line.event == InteropJournalEvent::Frozen)
             })?;
         }
         let peer = &mut self.peers[index];
         peer.child.kill()?;
         peer.child.wait()?;
-        self.journal.write(JournalEvent::Dead, &name, "-", 0)?;
+        self.journal.write(InteropJournalEvent::Dead, &name, "-", 0)?;
         peer.incarnation += 1;
         let (is_java, next) = (peer.is_java, peer.name());
         self.peers[index].child = self.spawn(is_java, &next)?;
@@ -139,7 +145,7 @@ impl RecipePeerGroup {
     }
 
     /// Asks all processes to stop, waits for them to exit, and returns the journal's lines.
-    pub fn finish(mut self) -> io::Result<Vec<JournalLine>> {
+    pub fn finish(mut self) -> io::Result<Vec<InteropJournalLine>> {
         File::create(self.folder.path().join("stop"))?;
         for index in 0..self.peers.len() {
             let name = self.peers[index].name();

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use super::journal::{JournalEvent, JournalLine};
+use super::journal::{InteropJournalEvent, InteropJournalLine};
 
 /// The state of the registry after a prefix of the journal.
 #[derive(Debug, Default)]
-struct RegistryState<'a> {
+struct ServiceRegistryCheckState<'a> {
     /// The port with which each generation was published.
     published: BTreeMap<&'a str, i64>,
     /// The newest generation of each process.
@@ -30,19 +30,19 @@ struct RegistryState<'a> {
 /// - An instance only reappears after its process has registered it again.
 ///
 /// Returns the number of generations and the number of observed disappearances.
-pub fn check(lines: &[JournalLine]) -> Result<(usize, usize), String> {
-    let mut state = RegistryState::default();
+pub fn check(lines: &[InteropJournalLine]) -> Result<(usize, usize), String> {
+    let mut state = ServiceRegistryCheckState::default();
     let mut gone = 0;
     for line in lines {
         state.apply(line).map_err(|reason| format!("{reason}: {line:?}"))?;
-        gone += usize::from(line.event == JournalEvent::Gone);
+        gone += usize::from(line.event == InteropJournalEvent::Gone);
     }
     Ok((state.published.len(), gone))
 }
 
 /// Returns whether no live process still sees the instance of a killed process.
-pub fn dead_instances_are_gone(lines: &[JournalLine]) -> bool {
-    let mut state = RegistryState::default();
+pub fn dead_instances_are_gone(lines: &[InteropJournalLine]) -> bool {
+    let mut state = ServiceRegistryCheckState::default();
     if !lines.iter().all(|line| state.apply(line).is_ok()) {
         // Stop waiting, so that `check` can report the violation.
         return true;
@@ -54,17 +54,17 @@ pub fn dead_instances_are_gone(lines: &[JournalLine]) -> bool {
         .all(|((observer, process), (_, is_visible))| is_alive(process) || !is_alive(observer) || !is_visible)
 }
 
-impl<'a> RegistryState<'a> {
-    fn apply(&mut self, line: &'a JournalLine) -> Result<(), String> {
+impl<'a> ServiceRegistryCheckState<'a> {
+    fn apply(&mut self, line: &'a InteropJournalLine) -> Result<(), String> {
         let (author, subject) = (line.process.as_str(), line.subject.as_str());
         match line.event {
-            JournalEvent::Put => {
+            InteropJournalEvent::Put => {
                 let (_, number) = generation(subject)?;
                 self.published.insert(subject, line.number);
                 self.newest.insert(author, number);
             }
-            JournalEvent::Seen => self.observe(author, subject, line.number)?,
-            JournalEvent::Gone => {
+            InteropJournalEvent::Seen => self.observe(author, subject, line.number)?,
+            InteropJournalEvent::Gone => {
                 let Some((number, true)) = self.seen.get(&(author, subject)).copied() else {
                     return Err("an instance disappeared that was not visible".to_owned());
                 };
@@ -74,9 +74,9 @@ impl<'a> RegistryState<'a> {
                 }
                 self.seen.insert((author, subject), (number, false));
             }
-            JournalEvent::End | JournalEvent::Dead => {
+            InteropJournalEvent::End | InteropJournalEvent::Dead => {
                 let newest = self.newest.get(author).copied().unwrap_or(0);
-                if line.event == JournalEvent::End {
+                if line.event == InteropJournalEvent::End {
                     self.ended.entry(author).or_default().push(newest);
                 } else {
                     self.dead.insert(author, newest);
@@ -117,7 +117,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn lines(text: &str) -> Vec<JournalLine> {
+    fn lines(text: &str) -> Vec<InteropJournalLine> {
         text.split(", ").map(|line| line.parse().unwrap()).collect()
     }
 

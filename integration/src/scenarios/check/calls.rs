@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{RecipeHistory, RecipeViolation};
-use crate::scenarios::history::{HistoryEvent, HistoryLine};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A recorded call, with its result if it succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordedCall<'a> {
     /// The line recorded before the call.
-    pub invoked: &'a HistoryLine,
+    pub invoked: &'a RecipeHistoryLine,
     /// The call's argument.
     pub value: i64,
     /// The line recorded after the call succeeded, and the result.
-    pub done: Option<(&'a HistoryLine, i64)>,
+    pub done: Option<(&'a RecipeHistoryLine, i64)>,
 }
 
 /// Returns all calls on `subject`, by id.
@@ -21,10 +21,10 @@ pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, Rec
     let mut calls = BTreeMap::new();
     for line in history.about(subject) {
         match line.event {
-            HistoryEvent::Invoked { id, value } => {
+            RecipeHistoryEvent::Invoked { id, value } => {
                 calls.insert(id, RecordedCall { invoked: line, value, done: None });
             }
-            HistoryEvent::Done { id, value } => {
+            RecipeHistoryEvent::Done { id, value } => {
                 if let Some(call) = calls.get_mut(&id) {
                     call.done = Some((line, value));
                 }
@@ -40,7 +40,7 @@ pub fn of<'a>(history: &'a RecipeHistory, subject: &'a str) -> BTreeMap<i64, Rec
 /// # Errors
 /// Two calls returned the same result.
 pub fn check_unique(history: &RecipeHistory, subject: &str) -> Result<usize, RecipeViolation> {
-    let mut seen: BTreeMap<i64, &HistoryLine> = BTreeMap::new();
+    let mut seen: BTreeMap<i64, &RecipeHistoryLine> = BTreeMap::new();
     for (line, value) in of(history, subject).into_values().filter_map(|call| call.done) {
         if let Some(first) = seen.insert(value, line) {
             let message = format!("{} and {} both got {value}", first.client, line.client);
@@ -59,8 +59,8 @@ pub fn check_increasing(history: &RecipeHistory, subject: &str) -> Result<(), Re
     let (mut highest, mut floors) = (i64::MIN, BTreeMap::new());
     for line in history.about(subject) {
         match line.event {
-            HistoryEvent::Invoked { id, .. } => drop(floors.insert(id, (highest, line.at))),
-            HistoryEvent::Done { id, value } => {
+            RecipeHistoryEvent::Invoked { id, .. } => drop(floors.insert(id, (highest, line.at))),
+            RecipeHistoryEvent::Done { id, value } => {
                 if let Some((floor, at)) = floors.remove(&id)
                     && value <= floor
                 {
@@ -109,7 +109,7 @@ pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, Recipe
     let confirmed: i64 = spans.iter().map(|(post, (pre, _))| post - pre).sum();
     let highest = spans.last_key_value().map_or(0, |(post, _)| *post);
     for line in history.about(subject) {
-        if let HistoryEvent::Found { value, .. } = line.event
+        if let RecipeHistoryEvent::Found { value, .. } = line.event
             && !(confirmed.max(highest)..=confirmed + unconfirmed).contains(&value)
         {
             let message = format!(
@@ -129,7 +129,7 @@ pub fn check_sum(history: &RecipeHistory, subject: &str) -> Result<usize, Recipe
 pub fn check_order(history: &RecipeHistory, subject: &str) -> Result<BTreeSet<i64>, RecipeViolation> {
     let (mut values, mut positions) = (BTreeMap::new(), BTreeMap::new());
     for line in history.about(subject) {
-        let HistoryEvent::Found { position, value } = line.event else { continue };
+        let RecipeHistoryEvent::Found { position, value } = line.event else { continue };
         let (known, known_position) =
             (*values.entry(position).or_insert(value), *positions.entry(value).or_insert(position));
         if known != value {

@@ -7,7 +7,7 @@ use menagerie_core::wire::txn::TxnRecord;
 
 use super::RecipeHistory;
 use crate::scenarios::failure::{ScenarioResult, ensure};
-use crate::scenarios::history::HistoryEvent;
+use crate::scenarios::history::RecipeHistoryEvent;
 
 /// Path prefixes of ephemeral znodes that may last as long as their session: the witness znodes with which the
 /// `TxnRunner` recipe resolves a lost reply, and the znodes of the schema scenario.
@@ -89,8 +89,8 @@ pub fn check_exactly_once(history: &RecipeHistory, subject: &str, committed: &[i
     ensure!(distinct.len() == committed.len(), "a write was committed twice: {committed:?}");
     for line in history.about(subject) {
         let is_consistent = match line.event {
-            HistoryEvent::Done { id, .. } => distinct.contains(&id),
-            HistoryEvent::Failed { id } => !distinct.contains(&id),
+            RecipeHistoryEvent::Done { id, .. } => distinct.contains(&id),
+            RecipeHistoryEvent::Failed { id } => !distinct.contains(&id),
             _ => true,
         };
         ensure!(is_consistent, "`{line}` contradicts the committed writes {committed:?}");

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::calls::RecordedCall;
 use super::{RecipeHistory, RecipeViolation};
 use crate::scenarios::clock::MS;
-use crate::scenarios::history::{HistoryEvent, HistoryLine, SESSION_ENDED};
+use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine, SESSION_ENDED};
 
 /// How long a session is certain to survive after its member is paused, in nanoseconds. Clients ping every third of the
 /// session timeout, so this is two thirds of the shortest timeout, less the time to report a ping to the leader.
@@ -19,7 +19,7 @@ const MAX_RESUME_LAG: i64 = 1_000 * MS;
 /// An interval in which a client was guaranteed to hold a resource.
 #[derive(Clone, Debug)]
 struct HoldInterval<'a> {
-    line: &'a HistoryLine,
+    line: &'a RecipeHistoryLine,
     session: Option<i64>,
     token: i64,
     share: i64,
@@ -75,7 +75,7 @@ pub fn check_none_within(
 pub fn check_writes(history: &RecipeHistory, subject: &str) -> Result<(), RecipeViolation> {
     let mut writes = BTreeMap::new();
     for line in history.about(subject) {
-        if let HistoryEvent::Wrote { version, token } = line.event {
+        if let RecipeHistoryEvent::Wrote { version, token } = line.event {
             writes.insert(version, (token, line));
         }
     }
@@ -98,29 +98,29 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
     let (mut held_by, mut shut_down) = (BTreeMap::<&str, Vec<i64>>::new(), BTreeSet::new());
     for line in &history.lines {
         match line.event {
-            HistoryEvent::Held { id, token, share, until }
+            RecipeHistoryEvent::Held { id, token, share, until }
                 if is_selected(&line.subject) && !shut_down.contains(line.client.as_str()) =>
             {
                 all.insert(id, HoldInterval { line, session: None, token, share, from: line.at, to: until });
                 held_by.entry(&line.client).or_default().push(id);
             }
-            HistoryEvent::Session { id, session } => {
+            RecipeHistoryEvent::Session { id, session } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.session = Some(session);
                 }
             }
-            HistoryEvent::Valid { id, until } => {
+            RecipeHistoryEvent::Valid { id, until } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.to = hold.to.max(until);
                 }
             }
-            HistoryEvent::Ended { id, at } => {
+            RecipeHistoryEvent::Ended { id, at } => {
                 if let Some(hold) = all.get_mut(&id) {
                     hold.to = hold.to.min(at);
                 }
             }
             // A shutdown closes the client's session, which ends its holds.
-            HistoryEvent::Shutdown => {
+            RecipeHistoryEvent::Shutdown => {
                 shut_down.insert(line.client.as_str());
                 for id in held_by.remove(line.client.as_str()).unwrap_or_default() {
                     if let Some(hold) = all.get_mut(&id) {
@@ -133,8 +133,8 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
     }
     let pauses = history.pauses();
     let mut by_resource: BTreeMap<&str, Vec<HoldInterval<'_>>> = BTreeMap::new();
-    let session_end = |line: &HistoryLine| match &line.event {
-        HistoryEvent::Fact(session) => Some((session.parse().ok()?, line.at)),
+    let session_end = |line: &RecipeHistoryLine| match &line.event {
+        RecipeHistoryEvent::Fact(session) => Some((session.parse().ok()?, line.at)),
         _ => None,
     };
     let session_ends: BTreeMap<i64, i64> = history.about(SESSION_ENDED).filter_map(session_end).collect();

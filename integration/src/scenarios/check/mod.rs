@@ -16,13 +16,13 @@ pub mod votes;
 use std::fmt;
 
 use super::clock::MS;
-use super::history::{HistoryEvent, HistoryLine};
+use super::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// All lines that the actors recorded during a run.
 #[derive(Clone, Debug, Default)]
 pub struct RecipeHistory {
     /// The lines, in the order of recording.
-    pub lines: Vec<HistoryLine>,
+    pub lines: Vec<RecipeHistoryLine>,
 }
 
 /// A violation of a recipe's invariant.
@@ -43,26 +43,26 @@ const EXCERPT_LEAD_TIME: i64 = 2_000 * MS;
 
 impl RecipeHistory {
     /// Returns the lines with the given subject.
-    pub fn about<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a HistoryLine> {
+    pub fn about<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a RecipeHistoryLine> {
         self.lines.iter().filter(move |line| line.subject == subject)
     }
 
     /// Returns the facts recorded on `subject`, oldest first.
     pub fn facts<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
         self.about(subject)
-            .filter_map(|line| if let HistoryEvent::Fact(fact) = &line.event { Some(&**fact) } else { None })
+            .filter_map(|line| if let RecipeHistoryEvent::Fact(fact) = &line.event { Some(&**fact) } else { None })
     }
 
     /// Returns the lines that lead up to a violation, including the faults injected into members and clients.
-    pub fn excerpt(&self, violation: &RecipeViolation) -> Vec<&HistoryLine> {
+    pub fn excerpt(&self, violation: &RecipeViolation) -> Vec<&RecipeHistoryLine> {
         let (from, to) = (violation.interval.0 - EXCERPT_LEAD_TIME, violation.interval.1);
-        let is_included = |line: &&HistoryLine| {
+        let is_included = |line: &&RecipeHistoryLine| {
             let is_relevant = line.subject == violation.subject
-                || matches!(line.event, HistoryEvent::Note(_) | HistoryEvent::Shutdown);
+                || matches!(line.event, RecipeHistoryEvent::Note(_) | RecipeHistoryEvent::Shutdown);
             (from..=to).contains(&line.at)
-                && (is_relevant || matches!(line.event, HistoryEvent::Paused | HistoryEvent::Resumed))
+                && (is_relevant || matches!(line.event, RecipeHistoryEvent::Paused | RecipeHistoryEvent::Resumed))
         };
-        let all: Vec<&HistoryLine> = self.lines.iter().filter(is_included).collect();
+        let all: Vec<&RecipeHistoryLine> = self.lines.iter().filter(is_included).collect();
         all[all.len().saturating_sub(MAX_EXCERPT_LINES)..].to_vec()
     }
 
@@ -71,8 +71,8 @@ impl RecipeHistory {
         let mut pauses: Vec<(&str, i64, i64)> = Vec::new();
         for line in &self.lines {
             match line.event {
-                HistoryEvent::Paused => pauses.push((&line.subject, line.at, i64::MAX)),
-                HistoryEvent::Resumed => {
+                RecipeHistoryEvent::Paused => pauses.push((&line.subject, line.at, i64::MAX)),
+                RecipeHistoryEvent::Resumed => {
                     let open =
                         pauses.iter_mut().rev().find(|(subject, _, to)| *subject == line.subject && *to == i64::MAX);
                     if let Some((_, _, to)) = open {
@@ -88,7 +88,7 @@ impl RecipeHistory {
 
 impl RecipeViolation {
     /// Creates a violation that a single line shows.
-    pub fn at(line: &HistoryLine, message: impl Into<String>) -> Self {
+    pub fn at(line: &RecipeHistoryLine, message: impl Into<String>) -> Self {
         RecipeViolation { message: message.into(), subject: line.subject.clone(), interval: (line.at, line.at) }
     }
 }

@@ -69,7 +69,7 @@ impl RecipeScenario for CacheScenario {
             }
             actor
                 .journal
-                .record(NAME, HistoryEvent::Note(format!("the cache has {cached:?}, the tree has {actual:?}")));
+                .record(NAME, RecipeHistoryEvent::Note(format!("the cache has {cached:?}, the tree has {actual:?}")));
             actor.idle(200).await;
         }
     }

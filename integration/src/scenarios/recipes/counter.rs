@@ -68,7 +68,7 @@ impl RecipeScenario for CounterScenario {
 
     async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
         let value = self.counter(actor, COUNTER).get().await?;
-        actor.journal.record(COUNTER, HistoryEvent::Found { position: 0, value });
+        actor.journal.record(COUNTER, RecipeHistoryEvent::Found { position: 0, value });
         Ok(())
     }
 

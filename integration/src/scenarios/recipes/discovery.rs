@@ -21,15 +21,16 @@ const FINAL: i64 = -1;
 pub struct DiscoveryScenario;
 
 /// The last session and the instance id of an actor's previous registration.
-struct PreviousRegistration(i64, String);
+struct PreviousServiceRegistration(i64, String);
 
-/// Updates the session of the `PreviousRegistration` after a step, because a registration continues across sessions.
+/// Updates the session of the `PreviousServiceRegistration` after a step, because a registration continues across
+/// sessions.
 struct UpdateSessionOnDrop<'a>(&'a RecipeActor);
 
 impl Drop for UpdateSessionOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(PreviousRegistration(_, id)) = self.0.unstash() {
-            self.0.stash(PreviousRegistration(self.0.client.session_id(), id));
+        if let Some(PreviousServiceRegistration(_, id)) = self.0.unstash() {
+            self.0.stash(PreviousServiceRegistration(self.0.client.session_id(), id));
         }
     }
 }
@@ -118,9 +119,9 @@ async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>>
     }
     let (session, payload) = (actor.client.session_id(), actor.journal.id());
     // A new session reuses the previous id, whose znode may still exist. The session id is 0 before connecting.
-    let previous = actor.unstash().filter(|PreviousRegistration(before, _)| ![0, session].contains(before));
-    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |PreviousRegistration(_, id)| id);
-    actor.stash(PreviousRegistration(session, id.clone()));
+    let previous = actor.unstash().filter(|PreviousServiceRegistration(before, _)| ![0, session].contains(before));
+    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |PreviousServiceRegistration(_, id)| id);
+    actor.stash(PreviousServiceRegistration(session, id.clone()));
     actor.journal.record_fact(&format!("{NAME}/{id}"), payload);
     // A killed process would leave a permanent instance behind.
     let is_permanent = actor.journal.is_simulated() && actor.one_in(4);

@@ -65,14 +65,14 @@ impl RecipeScenario for DoubleBarrierScenario {
             let mut arrived = 0;
             for line in history.about(round) {
                 match line.event {
-                    HistoryEvent::Invoked { .. } => arrived += 1,
-                    HistoryEvent::Done { value: size, .. } if arrived < size => {
+                    RecipeHistoryEvent::Invoked { .. } => arrived += 1,
+                    RecipeHistoryEvent::Done { value: size, .. } if arrived < size => {
                         return Err(RecipeViolation::at(
                             line,
                             format!("entered after only {arrived} of {size} arrivals"),
                         ));
                     }
-                    HistoryEvent::Done { .. } => entered += 1,
+                    RecipeHistoryEvent::Done { .. } => entered += 1,
                     _ => {}
                 }
             }

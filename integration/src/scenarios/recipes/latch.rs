@@ -59,21 +59,21 @@ fn check_round(history: &RecipeHistory, round: &str) -> Result<usize, RecipeViol
     let (mut count_downs, mut results, mut passed) = (BTreeSet::new(), BTreeSet::new(), 0);
     for line in history.about(round) {
         match line.event {
-            HistoryEvent::Invoked { id, value: COUNT_DOWN } => drop(count_downs.insert(id)),
-            HistoryEvent::Done { id, value } if count_downs.contains(&id) => {
+            RecipeHistoryEvent::Invoked { id, value: COUNT_DOWN } => drop(count_downs.insert(id)),
+            RecipeHistoryEvent::Done { id, value } if count_downs.contains(&id) => {
                 // Every count-down on an open latch returns 0.
                 let is_new = value == 0 || results.insert(value);
                 if !is_new {
                     return Err(RecipeViolation::at(line, format!("two count-downs both returned {value}")));
                 }
             }
-            HistoryEvent::Done { .. } if count_downs.len() < COUNT as usize => {
+            RecipeHistoryEvent::Done { .. } if count_downs.len() < COUNT as usize => {
                 return Err(RecipeViolation::at(
                     line,
                     format!("passed after {} of {COUNT} count-downs", count_downs.len()),
                 ));
             }
-            HistoryEvent::Done { .. } => passed += 1,
+            RecipeHistoryEvent::Done { .. } => passed += 1,
             _ => {}
         }
     }

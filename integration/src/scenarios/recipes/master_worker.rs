@@ -68,7 +68,7 @@ impl RecipeScenario for MasterWorkerScenario {
     async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let client = async {
             let task = submit(actor).await?;
-            actor.journal.record(AWAIT, HistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
+            actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
             record_outcome(actor, task.name(), task.completed().await)?;
             actor.rendezvous(NAME).await;
             Ok(())
@@ -117,7 +117,7 @@ impl RecipeScenario for MasterWorkerScenario {
         let awaited: BTreeSet<i64> = calls::of(history, AWAIT).into_keys().collect();
         let mut results = BTreeMap::new();
         for line in history.about(NAME) {
-            if let HistoryEvent::Found { position: task, value } = line.event
+            if let RecipeHistoryEvent::Found { position: task, value } = line.event
                 && *results.entry(task).or_insert(value) != value
             {
                 return Err(RecipeViolation::at(line, format!("task {task} has two results")));
@@ -206,7 +206,7 @@ async fn submit(actor: &RecipeActor) -> ScenarioResult<TaskHandle<Bytes>> {
     };
     let task = actor.record_or_cancel(SUBMIT, (id, 0), prepare(id), |task| Some(task_number(task.name()))).await?;
     let position = task_number(task.name());
-    actor.journal.record(INPUT, HistoryEvent::Found { position, value: id });
+    actor.journal.record(INPUT, RecipeHistoryEvent::Found { position, value: id });
     if behavior == KEYED {
         // The check of the inputs fails if this input replaces the first one.
         let again = prepare(actor.journal.id());
@@ -216,7 +216,7 @@ async fn submit(actor: &RecipeActor) -> ScenarioResult<TaskHandle<Bytes>> {
     } else if behavior == CANCELLED {
         actor.idle(150).await;
         if actor.maybe_cancel(100, task.cancel()).await? {
-            actor.journal.record(NAME, HistoryEvent::Found { position, value: CANCELLED_OUTCOME });
+            actor.journal.record(NAME, RecipeHistoryEvent::Found { position, value: CANCELLED_OUTCOME });
         }
     }
     Ok(task)
@@ -231,7 +231,7 @@ async fn requeue(actor: &RecipeActor) -> ScenarioResult {
     let (input, call) = ((actor.journal.id(), 0), tasks.requeue_raw(&letter.task));
     let task = actor.record_or_cancel(SUBMIT, input, call, |task| Some(task_number(task.name()))).await?;
     let (position, value) = (task_number(&letter.task), task_number(task.name()));
-    actor.journal.record(REQUEUE, HistoryEvent::Found { position, value });
+    actor.journal.record(REQUEUE, RecipeHistoryEvent::Found { position, value });
     Ok(())
 }
 
@@ -251,7 +251,7 @@ async fn clear_dead_letters(actor: &RecipeActor) -> ScenarioResult {
 
 /// Awaits a task through two handles at once, which must return the same outcome.
 async fn await_twice(actor: &RecipeActor, task: TaskHandle<Bytes>) -> ScenarioResult {
-    actor.journal.record(AWAIT, HistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
+    actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
     let other = require(tasks(actor).attach_raw(task.name()).await)?;
     let (first, second) = tokio::join!(task.completed(), other.completed());
     if let (Ok(first), Ok(second)) = (&first, &second) {
@@ -274,7 +274,7 @@ fn record_outcome(actor: &RecipeActor, task: &str, outcome: Result<CompletedTask
             };
             let needs_retry = [FAILS_ONCE, HANGS_ONCE].contains(&behavior);
             ensure!(!needs_retry || completed.attempts > 1, "an attempt was not counted: {completed:?}");
-            actor.journal.record(INPUT, HistoryEvent::Found { position, value: require(input.parse::<i64>())? });
+            actor.journal.record(INPUT, RecipeHistoryEvent::Found { position, value: require(input.parse::<i64>())? });
             require(execution.parse::<i64>())?
         }
         Err(Error::TaskFailed { attempts, message, .. }) => {
@@ -289,7 +289,7 @@ fn record_outcome(actor: &RecipeActor, task: &str, outcome: Result<CompletedTask
         Err(error) => return Err(error.into()),
     };
     actor.journal.record_fact(NAME, task);
-    actor.journal.record(NAME, HistoryEvent::Found { position, value });
+    actor.journal.record(NAME, RecipeHistoryEvent::Found { position, value });
     Ok(())
 }
 

@@ -88,8 +88,8 @@ async fn apply(actor: &RecipeActor, set: i64, version: usize) -> ScenarioResult 
     actor.journal.record_fact(&format!("{NAME}-completed/{set}"), version);
     for step in applied {
         let (id, number) = (actor.journal.id(), require(step.trim_start_matches("step-").parse::<i64>())?);
-        actor.journal.record(NAME, HistoryEvent::Invoked { id, value: 0 });
-        actor.journal.record(NAME, HistoryEvent::Done { id, value: set * 100 + number });
+        actor.journal.record(NAME, RecipeHistoryEvent::Invoked { id, value: 0 });
+        actor.journal.record(NAME, RecipeHistoryEvent::Done { id, value: set * 100 + number });
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ mod prelude {
     pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};
     pub(super) use crate::scenarios::clock::MS;
     pub(super) use crate::scenarios::failure::{ScenarioFailure, ScenarioResult, ensure, require, tolerate};
-    pub(super) use crate::scenarios::history::HistoryEvent;
+    pub(super) use crate::scenarios::history::RecipeHistoryEvent;
     pub(super) use crate::scenarios::hold::record_hold;
     pub(super) use crate::scenarios::scenario::RecipeScenario;
 }
@@ -64,7 +64,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
         Box::new(group::GroupScenario),
         Box::new(discovery::DiscoveryScenario),
         Box::new(persistent_node::PersistentNodeScenario { has_commit_log: variant.is_some() }),
-        Box::new(partition::PartitionScenario),
+        Box::new(partition::PartitionRecipeScenario),
         Box::new(txn::TxnScenario),
         Box::new(two_phase::TwoPhaseScenario),
         Box::new(topic::TopicScenario),

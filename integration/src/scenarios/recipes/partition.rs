@@ -17,7 +17,7 @@ const NAME: &str = "partition";
 /// The `partition` scenario: actors join and leave a group that divides items among its members. Each item must have at
 /// most one holder at a time, and the final assignment must be even.
 #[derive(Debug)]
-pub struct PartitionScenario;
+pub struct PartitionRecipeScenario;
 
 /// One future per held share. Each returns the name of its item after releasing it.
 type ShareFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
@@ -31,7 +31,7 @@ fn join(actor: &RecipeActor, host: usize) -> PartitionJoinBuilder {
 }
 
 #[async_trait]
-impl RecipeScenario for PartitionScenario {
+impl RecipeScenario for PartitionRecipeScenario {
     fn name(&self) -> &'static str {
         NAME
     }

@@ -96,7 +96,7 @@ impl RecipeScenario for QueueScenario {
         }
         for line in &history.lines {
             let item = line.subject.strip_prefix("queue/").and_then(|item| item.parse::<i64>().ok());
-            let (Some(item), HistoryEvent::Held { until: 1.., .. }) = (item, &line.event) else { continue };
+            let (Some(item), RecipeHistoryEvent::Held { until: 1.., .. }) = (item, &line.event) else { continue };
             if !puts.contains_key(&(item / 10)) {
                 return Err(RecipeViolation::at(line, "this item was never put"));
             }

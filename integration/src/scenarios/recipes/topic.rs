@@ -81,7 +81,7 @@ async fn read(actor: &RecipeActor, cursor: &mut TopicCursor, length: i64) -> Sce
     while cursor.0 < length {
         let message =
             messages.next().await.ok_or_else(|| ScenarioFailure::Aborted("the subscription ended".to_owned()))??;
-        actor.journal.record(NAME, HistoryEvent::Found { position: cursor.0, value: message.payload });
+        actor.journal.record(NAME, RecipeHistoryEvent::Found { position: cursor.0, value: message.payload });
         *cursor = TopicCursor(cursor.0 + 1, Some(message.token));
     }
     Ok(())

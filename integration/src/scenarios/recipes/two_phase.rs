@@ -95,8 +95,10 @@ impl RecipeScenario for TwoPhaseScenario {
         let (mut decisions, mut vetoed) = (BTreeMap::new(), BTreeSet::new());
         for line in history.lines.iter().filter(|line| line.subject.starts_with("two-phase/")) {
             match line.event {
-                HistoryEvent::Done { value: 0, .. } => drop(vetoed.insert(&line.subject)),
-                HistoryEvent::Found { value, .. } if *decisions.entry(&line.subject).or_insert(value) != value => {
+                RecipeHistoryEvent::Done { value: 0, .. } => drop(vetoed.insert(&line.subject)),
+                RecipeHistoryEvent::Found { value, .. }
+                    if *decisions.entry(&line.subject).or_insert(value) != value =>
+                {
                     return Err(RecipeViolation::at(line, "committed for some parties and aborted for others"));
                 }
                 _ => {}
@@ -151,7 +153,9 @@ fn tolerate_no_node<T>(result: Result<T, Error>) -> ScenarioResult<T> {
 }
 
 fn record_decision(actor: &RecipeActor, id: &str, decision: &TwoPhaseDecision) {
-    actor.journal.record(&subject(id), HistoryEvent::Found { position: 0, value: i64::from(decision.is_committed()) });
+    actor
+        .journal
+        .record(&subject(id), RecipeHistoryEvent::Found { position: 0, value: i64::from(decision.is_committed()) });
     actor.journal.record_fact(DECIDED, format!("{id} {decision}"));
 }
 
@@ -216,7 +220,7 @@ async fn vote(actor: &RecipeActor, participant: &TwoPhaseParticipant) -> Scenari
     match tolerate_no_node(result)? {
         VoteOutcome::Counted => {
             let value = i64::from(vote_of(id, name) == TwoPhaseVote::Yes);
-            actor.journal.record(&subject(id), HistoryEvent::Done { id: actor.journal.id(), value });
+            actor.journal.record(&subject(id), RecipeHistoryEvent::Done { id: actor.journal.id(), value });
             actor.journal.record_fact(&subject(id), format!("counted {name}"));
         }
         VoteOutcome::TooLate(decision) => {

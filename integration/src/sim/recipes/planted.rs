@@ -8,7 +8,7 @@ use menagerie_core::wire::CreateMode;
 use crate::scenarios::actor::RecipeActor;
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
 use crate::scenarios::failure::{ScenarioFailure, ScenarioResult};
-use crate::scenarios::history::HistoryEvent;
+use crate::scenarios::history::RecipeHistoryEvent;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::service;
 
@@ -57,10 +57,10 @@ impl RecipeScenario for BuggyLockScenario {
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (client, journal, id) = (&actor.client.bind_session(), &actor.journal, actor.journal.id());
         let (path, token) = self.acquire(client).await.map_err(|error| ScenarioFailure::Aborted(error.to_string()))?;
-        journal.record("lock", HistoryEvent::Held { id, token, share: 1, until: i64::MAX });
-        journal.record("lock", HistoryEvent::Session { id, session: client.session_id() });
+        journal.record("lock", RecipeHistoryEvent::Held { id, token, share: 1, until: i64::MAX });
+        journal.record("lock", RecipeHistoryEvent::Session { id, session: client.session_id() });
         actor.idle(300).await;
-        journal.record("lock", HistoryEvent::Ended { id, at: journal.now() });
+        journal.record("lock", RecipeHistoryEvent::Ended { id, at: journal.now() });
         let release = async {
             if client.exists(&path).await?.is_some() {
                 client.delete(&path, -1).await?;

@@ -22,7 +22,7 @@ use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeActor};
 use crate::scenarios::check::RecipeHistory;
 use crate::scenarios::check::commits::CommittedState;
 use crate::scenarios::failure::{ScenarioResult, require, tolerate};
-use crate::scenarios::history::{HistoryLine, HistoryRecorder, SESSION_ENDED};
+use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::SimViolation;
@@ -56,7 +56,7 @@ pub struct RecipeSimReport {
 struct RecipeSimRun {
     start: Instant,
     network: MemoryNetwork,
-    journal: HistoryRecorder,
+    journal: RecipeHistoryRecorder,
     state: RefCell<RecipeSimState>,
 }
 
@@ -134,7 +134,7 @@ impl RecipeSimRun {
         RecipeSimRun {
             start: Instant::now(),
             network: MemoryNetwork::default(),
-            journal: HistoryRecorder::simulated(),
+            journal: RecipeHistoryRecorder::simulated(),
             state: RefCell::new(state),
         }
     }
@@ -189,7 +189,7 @@ impl RecipeSimRun {
         }
         if now_ms >= state.world.ends_ms() {
             let lines = self.journal.simulated_lines(0);
-            let last_lines: BTreeMap<&str, &HistoryLine> =
+            let last_lines: BTreeMap<&str, &RecipeHistoryLine> =
                 lines.iter().map(|line| (line.client.as_str(), line)).collect();
             let last_lines: Vec<String> = last_lines.values().map(ToString::to_string).collect();
             return violated(now_ms, "the run terminates", format!("the last events were {last_lines:?}"));

@@ -15,7 +15,7 @@ use super::host::SimConnection;
 use super::oracle::violated;
 use super::{ConnectionMessage, QUIET_MS, ServiceBug, ServiceEvent, ServiceWorld, SimViolation};
 use crate::check::model_client::ReceivedFrame;
-use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
+use crate::check::{ClientLog, ClientRequest, ClientResponse, SansIoRecordingClient};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::SimEvent;
 
@@ -43,7 +43,7 @@ struct SimClientLink {
 /// A simulated client.
 #[derive(Debug)]
 struct SimClient {
-    protocol: ModelClient,
+    protocol: SansIoRecordingClient,
     timeout_ms: u64,
     conn: Option<ConnId>,
     /// The time at which the client began to connect or, once the handshake is complete, received the connect response.
@@ -140,7 +140,10 @@ impl ServiceWorld {
         let index = self.model.clients.all.len();
         let timeout_ms = [1_000, 2_000, 3_000][self.rng.usize(..3)];
         self.model.clients.all.push(SimClient {
-            protocol: ModelClient::new(format!("client {index}"), i32::try_from(timeout_ms).unwrap_or(i32::MAX)),
+            protocol: SansIoRecordingClient::new(
+                format!("client {index}"),
+                i32::try_from(timeout_ms).unwrap_or(i32::MAX),
+            ),
             timeout_ms,
             conn: None,
             since_ms: 0,

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::replica::pipeline::{
-    LazyTreeGuard, PipelineBug, PipelineHost, ReplicaMessage, RequestPipeline, SubmitOutcome,
+    LazyTreeGuard, PipelineBug, PipelineHost, PipelineSubmitOutcome, ReplicaMessage, RequestPipeline,
 };
 use menagerie_core::replica::read::{self, ReadContext};
-use menagerie_core::replica::{ConnId, EventSink, ReplicaRequest, SharedReplicaState};
+use menagerie_core::replica::{ClientEventSink, ConnId, ReplicaRequest, SharedReplicaState};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
@@ -31,7 +31,7 @@ impl MessageSink {
     }
 }
 
-impl EventSink for MessageSink {
+impl ClientEventSink for MessageSink {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         for conn in connections {
             self.push(*conn, ReplicaMessage::Event(frame.clone()));
@@ -189,7 +189,7 @@ impl SimConnection {
         {
             let frame = self.apply_request_bug(shared, frame);
             let submission = self.pipeline.submit(&mut self.host, &mut view, frame);
-            if !matches!(submission, SubmitOutcome::Accepted | SubmitOutcome::UnknownOpcode(_)) {
+            if !matches!(submission, PipelineSubmitOutcome::Accepted | PipelineSubmitOutcome::UnknownOpcode(_)) {
                 self.pipeline.close();
             }
         }

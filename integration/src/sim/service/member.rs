@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp, TreeStatus};
+use menagerie_core::replica::{
+    self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp, TreeIntegrityStatus,
+};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
@@ -201,7 +203,7 @@ impl ServiceMember {
         let writes = self.disk.unsynced_writes(through);
         let may_snapshot = running.pending_rebuilds.is_empty()
             && running.replica.peer().epochs().has_history()
-            && running.shared.tree_status() != TreeStatus::Fuzzy;
+            && running.shared.tree_status() != TreeIntegrityStatus::Fuzzy;
         if !storage.sync(&writes, &running.shared, may_snapshot, may_fail)? {
             return Ok(false);
         }

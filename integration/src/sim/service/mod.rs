@@ -38,7 +38,7 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::ZabPacket;
 use menagerie_core::zab::{LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
 
-use crate::check::{self, ServiceHistory};
+use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::Simulation;
 use crate::sim::disk::SimDisk;
 use crate::sim::network::MemberIndex;
@@ -169,8 +169,8 @@ impl SimModel for ServiceModel {
 
 impl ServiceWorld {
     /// Returns the clients' logs and the committed transactions.
-    pub fn history(&self) -> ServiceHistory {
-        ServiceHistory { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
+    pub fn history(&self) -> ConsistencyCheckHistory {
+        ConsistencyCheckHistory { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
     }
 
     /// Checks the client history, and returns the statistics of the run.

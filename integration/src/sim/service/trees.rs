@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use menagerie_core::replica::TreeStatus;
+use menagerie_core::replica::TreeIntegrityStatus;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::wire::quorum::{DigestVerdict, TreeDigestMessage, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
@@ -188,7 +188,7 @@ impl ServiceWorld {
         };
         let leader = running().find(|it| matches!(it.role, ZabRole::Leading { .. }));
         let has_quorum = leader.is_some_and(|it| QuorumVerifier::of(it.replica.peer().members()).is_met(is_witness));
-        let is_disputed = !has_quorum && running().any(|it| it.shared.tree_status() == TreeStatus::Disputed);
+        let is_disputed = !has_quorum && running().any(|it| it.shared.tree_status() == TreeIntegrityStatus::Disputed);
         if !is_disputed && running().any(is_corrupt) {
             return violated(self.now_ms, "corrupt trees are replaced", "a member still has one".to_owned());
         }

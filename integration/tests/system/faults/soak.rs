@@ -41,7 +41,7 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
 
 #[test]
 fn stall_permits_overlapping_holders_but_not_a_stale_token() -> TestResult {
-    let mut record = SoakHistory { service: check::ServiceHistory::default(), recipes: handover()? };
+    let mut record = SoakHistory { service: check::ConsistencyCheckHistory::default(), recipes: handover()? };
     PlantedViolation::TwoHolders.apply(&mut record).ok_or("cannot plant a second holder in this history")?;
     record.record_stall(&(-10_000_000_000..0));
     assert_eq!(record.check().violations, [""; 0]);

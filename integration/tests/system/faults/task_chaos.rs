@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::tasks::check::{TaskLedger, expected_value};
-use menagerie_integration::faults::tasks::journal::{JournalEntry, TaskOutcome};
+use menagerie_integration::faults::tasks::journal::{TaskChaosJournalEntry, TaskOutcome};
 use menagerie_integration::harness::process::combined_output;
 
 fn harness(arguments: &str) -> TestResult<String> {
@@ -53,9 +53,9 @@ fn wrong_outcomes_are_violations() {
     ];
     for (task, starts, outcomes, problem) in cases {
         let mut ledger = TaskLedger::new(100);
-        ledger.apply((0..starts).map(|pid| JournalEntry::Started(task, pid)));
-        ledger.apply(outcomes.into_iter().map(|outcome| JournalEntry::Observed(task, outcome)));
-        ledger.apply([JournalEntry::Collected(task)]);
+        ledger.apply((0..starts).map(|pid| TaskChaosJournalEntry::Started(task, pid)));
+        ledger.apply(outcomes.into_iter().map(|outcome| TaskChaosJournalEntry::Observed(task, outcome)));
+        ledger.apply([TaskChaosJournalEntry::Collected(task)]);
         let violation = ledger.violations().into_iter().find(|it| it.starts_with(&format!("task {task} ")));
         assert!(violation.as_ref().is_some_and(|it| it.contains(problem)), "{problem}: {violation:?}");
     }
@@ -67,12 +67,15 @@ fn each_interruption_allows_one_more_start() {
     const HANGING_TASK: u32 = 51;
     for (starts, interrupted, is_violation) in [(4, "hanging", false), (5, "hanging", true), (4, "other", true)] {
         let mut ledger = TaskLedger::new(100);
-        ledger.apply((0..starts).map(|pid| JournalEntry::Started(HANGING_TASK, pid)));
+        ledger.apply((0..starts).map(|pid| TaskChaosJournalEntry::Started(HANGING_TASK, pid)));
         ledger.apply([
-            JournalEntry::Interrupted(interrupted.to_owned()),
-            JournalEntry::Submitted(HANGING_TASK, "hanging".to_owned()),
-            JournalEntry::Observed(HANGING_TASK, TaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() }),
-            JournalEntry::Collected(HANGING_TASK),
+            TaskChaosJournalEntry::Interrupted(interrupted.to_owned()),
+            TaskChaosJournalEntry::Submitted(HANGING_TASK, "hanging".to_owned()),
+            TaskChaosJournalEntry::Observed(
+                HANGING_TASK,
+                TaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() },
+            ),
+            TaskChaosJournalEntry::Collected(HANGING_TASK),
         ]);
         let violation = ledger.violations().into_iter().find(|it| it.starts_with(&format!("task {HANGING_TASK} ")));
         assert_eq!(violation.is_some(), is_violation, "{starts} starts, {interrupted} interrupted: {violation:?}");

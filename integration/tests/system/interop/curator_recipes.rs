@@ -15,8 +15,8 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::interop::frameworks::invariants::{self, JournalHold};
-use menagerie_integration::interop::frameworks::journal::{JournalEvent, JournalLine};
+use menagerie_integration::interop::frameworks::invariants::{self, JournaledResourceHold};
+use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
 use menagerie_integration::interop::frameworks::peers::RecipePeerGroup;
 use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
 use menagerie_recipes::Counter;
@@ -69,7 +69,7 @@ async fn rw_lock(config: ContentionConfig) -> TestResult {
 async fn semaphore(config: ContentionConfig) -> TestResult {
     let Some(run) = contend("semaphore", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     // An unparsable permit count must fail the check.
-    let permits = |holding: &JournalHold| holding.subject.parse().unwrap_or(PERMITS + 1);
+    let permits = |holding: &JournaledResourceHold| holding.subject.parse().unwrap_or(PERMITS + 1);
     run.check_holders(|held| held.iter().map(permits).sum::<usize>() <= PERMITS)
 }
 
@@ -178,24 +178,24 @@ mod long_runs {
 
 /// A function that counts the handovers in a journal. It returns the total, and the number between a Curator process
 /// and a Menagerie process.
-type HandoverCountFn = fn(&[JournalLine]) -> (usize, usize);
+type HandoverCountFn = fn(&[InteropJournalLine]) -> (usize, usize);
 
 /// A finished contention run: its server and its journal.
 struct ContentionRun {
     /// The server that the test started, if any. Dropping it would stop the server.
     _server: Option<ServerProcess>,
     hosts: String,
-    lines: Vec<JournalLine>,
+    lines: Vec<InteropJournalLine>,
     handovers: HandoverCountFn,
     config: ContentionConfig,
 }
 
 impl ContentionRun {
     /// Checks that every set of simultaneous holders satisfies the predicate, and that the planned kills took place.
-    fn check_holders(&self, is_allowed: impl Fn(&[JournalHold]) -> bool) -> TestResult {
+    fn check_holders(&self, is_allowed: impl Fn(&[JournaledResourceHold]) -> bool) -> TestResult {
         let died_holding = invariants::check_holders(&self.lines, is_allowed)?;
         let (all, crossing) = (self.handovers)(&self.lines);
-        let dead = self.lines.iter().filter(|line| line.event == JournalEvent::Dead).count();
+        let dead = self.lines.iter().filter(|line| line.event == InteropJournalEvent::Dead).count();
         println!(
             "{all} handovers, {crossing} between the libraries; {dead} killed, {died_holding} of them while holding"
         );
@@ -211,7 +211,7 @@ async fn contend(
     recipe: &'static str,
     config: ContentionConfig,
     handovers: HandoverCountFn,
-    has_settled: fn(&[JournalLine]) -> bool,
+    has_settled: fn(&[InteropJournalLine]) -> bool,
 ) -> TestResult<Option<ContentionRun>> {
     let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
     let (server, hosts) = server().await?;

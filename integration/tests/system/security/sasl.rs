@@ -11,7 +11,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, SoftwarePair};
-use menagerie_integration::harness::probe::{ProbeScript, compare};
+use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -25,7 +25,10 @@ const BOB: (&str, &str) = ("bob", "bob-secret");
 const ANN: (&str, &str) = ("ann", "ann-secret");
 
 /// Runs `script` on both servers with SASL enabled and the given extra settings, and compares the replies.
-fn compare_with(settings: &[(&str, &str)], script: impl Fn(&mut ProbeScript) -> TestResult) -> TestResult<Vec<String>> {
+fn compare_with(
+    settings: &[(&str, &str)],
+    script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
+) -> TestResult<Vec<String>> {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
     // Recording the session's identity would use zxids that ZooKeeper does not use.
     compare(
@@ -34,7 +37,7 @@ fn compare_with(settings: &[(&str, &str)], script: impl Fn(&mut ProbeScript) -> 
     )
 }
 
-fn create_with_acl(steps: &mut ProbeScript, path: &str, scheme: &str, id: &str) -> TestResult {
+fn create_with_acl(steps: &mut ReplyComparisonScript, path: &str, scheme: &str, id: &str) -> TestResult {
     let acl = vec![Acl::new(Perms::ALL, scheme, id)];
     let request = CreateRequest { acl, ..create_request(path, "") };
     steps.send(&format!("create {path} {scheme}:{id}"), OpCode::Create, &request)?;
@@ -65,7 +68,7 @@ fn sasl_replies_match_zookeeper() -> TestResult {
 
 #[test]
 fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
-    let script = |steps: &mut ProbeScript| {
+    let script = |steps: &mut ReplyComparisonScript| {
         let get = PathRequest { path: "/".into(), watch: false };
         for (label, op) in
             [("get", OpCode::GetData), ("whoAmI", OpCode::WhoAmI), ("closeSession", OpCode::CloseSession)]
@@ -121,7 +124,7 @@ fn failed_logins_per_connection_are_limited() -> TestResult {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("allowSaslFailedClients", "true")];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
-    let mut steps = ProbeScript::new(&server)?;
+    let mut steps = ReplyComparisonScript::new(&server)?;
     for _ in 0..9 {
         steps.sasl_login(BOB.0, "wrong")?;
     }

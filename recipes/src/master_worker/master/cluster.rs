@@ -13,11 +13,11 @@ use menagerie_core::client::EventKind;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
-use super::ready::{CrashRisk, Name, Rank, ReadyQueues};
-use crate::master_worker::batch::Op;
+use super::ready::{Name, ReadyQueues, ReadyTaskSortKey, TaskCrashRisk};
+use crate::master_worker::batch::BatchOp;
 use crate::master_worker::paths::{ClusterPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{Assignment, AssignmentEnd, is_finished};
+use crate::master_worker::transition::{TaskAssignment, TaskAssignmentEnd, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
@@ -29,14 +29,14 @@ pub(super) struct ClusterState {
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<Name, Vec<Name>>,
     /// The tasks whose risk is not `Normal`. There usually are none.
-    pub(super) risks: BTreeMap<Name, CrashRisk>,
+    pub(super) risks: BTreeMap<Name, TaskCrashRisk>,
     pub(super) ready: ReadyQueues,
     /// The ends of delays and of result lifetimes.
     timers: BTreeSet<(Instant, Name)>,
     pub(super) stale_tasks: BTreeSet<Name>,
     pub(super) stale_workers: BTreeSet<Name>,
     /// The writes other than assignments that are due. Any change to a task discards its entry.
-    pub(super) repairs: BTreeMap<Name, Repair>,
+    pub(super) repairs: BTreeMap<Name, TaskRepairWrite>,
     /// The tasks that events have changed since the last call of [`ClusterState::settle`].
     touched: BTreeSet<Name>,
 }
@@ -44,8 +44,8 @@ pub(super) struct ClusterState {
 #[derive(Debug)]
 pub(super) struct TaskEntry {
     kind: Name,
-    rank: Rank,
-    risk: CrashRisk,
+    rank: ReadyTaskSortKey,
+    risk: TaskCrashRisk,
     pub(super) version: i32,
     result_ttl: Duration,
     is_finished: bool,
@@ -79,17 +79,17 @@ pub(super) enum AssignmentState {
 
 /// A write that restores an invariant for one task.
 #[derive(Debug)]
-pub(super) enum Repair {
-    EndAssignment(Box<AssignmentEnd>),
+pub(super) enum TaskRepairWrite {
+    EndAssignment(Box<TaskAssignmentEnd>),
     /// Deletes a task whose result has expired.
-    Expire(Vec<Op>),
+    Expire(Vec<BatchOp>),
 }
 
-impl Repair {
-    pub(super) fn ops(&self) -> &[Op] {
+impl TaskRepairWrite {
+    pub(super) fn ops(&self) -> &[BatchOp] {
         match self {
-            Repair::EndAssignment(transition) => transition.ops(),
-            Repair::Expire(ops) => ops,
+            TaskRepairWrite::EndAssignment(transition) => transition.ops(),
+            TaskRepairWrite::Expire(ops) => ops,
         }
     }
 }
@@ -226,8 +226,12 @@ impl ClusterState {
         let result_ttl = record.options.result_ttl.unwrap_or(self.default_result_ttl);
         let entry = TaskEntry {
             kind: record.kind.as_str().into(),
-            rank: Rank { priority: Reverse(record.options.priority), czxid: stat.czxid, task: Arc::clone(task) },
-            risk: CrashRisk::of(&record.history),
+            rank: ReadyTaskSortKey {
+                priority: Reverse(record.options.priority),
+                czxid: stat.czxid,
+                task: Arc::clone(task),
+            },
+            risk: TaskCrashRisk::of(&record.history),
             version: stat.version,
             result_ttl,
             is_finished: is_finished(&stat),
@@ -235,7 +239,7 @@ impl ClusterState {
             is_ready: false,
             timer: None,
         };
-        if entry.risk != CrashRisk::Normal {
+        if entry.risk != TaskCrashRisk::Normal {
             self.risks.insert(Arc::clone(task), entry.risk);
         }
         self.tasks.insert(Arc::clone(task), entry);
@@ -254,8 +258,8 @@ impl ClusterState {
 
     fn unassign(&mut self, task: &Name, holders: &[Name]) {
         if let Some(worker) = holders.first() {
-            let transition = AssignmentEnd::unassign(&self.paths, worker, task);
-            self.repairs.insert(Arc::clone(task), Repair::EndAssignment(Box::new(transition)));
+            let transition = TaskAssignmentEnd::unassign(&self.paths, worker, task);
+            self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
         }
     }
 
@@ -264,8 +268,8 @@ impl ClusterState {
             return self.set_timer(task, now + remaining);
         }
         let paths = has_status.then(|| self.paths.status(task)).into_iter().chain([self.paths.task(task)]);
-        let ops = paths.map(Op::Delete).collect();
-        self.repairs.insert(Arc::clone(task), Repair::Expire(ops));
+        let ops = paths.map(BatchOp::Delete).collect();
+        self.repairs.insert(Arc::clone(task), TaskRepairWrite::Expire(ops));
     }
 
     /// Takes an unfinished task back from a worker that has died, if one has it.
@@ -275,9 +279,9 @@ impl ClusterState {
             AssignmentState::Live => None,
         });
         if let Some((worker, was_alone)) = orphaned {
-            let assignment = Assignment { worker: worker.to_string(), task: task.to_string(), version, record };
+            let assignment = TaskAssignment { worker: worker.to_string(), task: task.to_string(), version, record };
             let transition = assignment.after_death(&self.paths, was_alone);
-            self.repairs.insert(Arc::clone(task), Repair::EndAssignment(Box::new(transition)));
+            self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cluster::{ClusterState, WorkerEntry};
-use super::ready::{CrashRisk, Name};
+use super::ready::{Name, TaskCrashRisk};
 use crate::master_worker::record::WorkerRecord;
 
 /// At most one in this many workers is reserved for isolated tasks, rounded up.
@@ -51,9 +51,9 @@ impl<'a> AssignmentPlan<'a> {
         let cluster = &*self.cluster;
         let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
         let (busy, mut workers): (Vec<_>, Vec<_>) =
-            available.partition(|(_, worker)| self.count(worker, CrashRisk::Isolated) > 0);
+            available.partition(|(_, worker)| self.count(worker, TaskCrashRisk::Isolated) > 0);
         let max_reserved = (busy.len() + workers.len()).div_ceil(WORKERS_PER_RESERVATION);
-        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(CrashRisk::Isolated));
+        let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(TaskCrashRisk::Isolated));
         if wanted > 0 {
             workers.sort_by_key(|(_, worker)| {
                 (!worker.assigned.is_empty(), worker.reserved_since.is_none(), worker.assigned.len())
@@ -62,7 +62,7 @@ impl<'a> AssignmentPlan<'a> {
         let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
         let mut unreserved = Vec::new();
         for name in workers {
-            let task = if wanted > 0 { self.first_task(&name, &[CrashRisk::Isolated]) } else { None };
+            let task = if wanted > 0 { self.first_task(&name, &[TaskCrashRisk::Isolated]) } else { None };
             let Some(worker) = self.cluster.workers.get_mut(&name) else { continue };
             let Some(task) = task else {
                 worker.reserved_since = None;
@@ -85,10 +85,10 @@ impl<'a> AssignmentPlan<'a> {
         while self.planned.len() < self.limit
             && let Some(Reverse((_, _, name))) = heap.pop()
         {
-            let risks: &[CrashRisk] = if self.takes_suspects(&name) {
-                &[CrashRisk::Normal, CrashRisk::Suspect]
+            let risks: &[TaskCrashRisk] = if self.takes_suspects(&name) {
+                &[TaskCrashRisk::Normal, TaskCrashRisk::Suspect]
             } else {
-                &[CrashRisk::Normal]
+                &[TaskCrashRisk::Normal]
             };
             if let Some(task) = self.first_task(&name, risks) {
                 self.assign(&name, task);
@@ -108,12 +108,12 @@ impl<'a> AssignmentPlan<'a> {
     fn takes_suspects(&self, name: &Name) -> bool {
         let has_room = |worker: &WorkerEntry| {
             self.available(name, worker)
-                .is_some_and(|record| self.count(worker, CrashRisk::Suspect) < record.slots.div_ceil(2))
+                .is_some_and(|record| self.count(worker, TaskCrashRisk::Suspect) < record.slots.div_ceil(2))
         };
-        self.cluster.ready.count(CrashRisk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
+        self.cluster.ready.count(TaskCrashRisk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
     }
 
-    fn first_task(&self, name: &Name, risks: &[CrashRisk]) -> Option<Name> {
+    fn first_task(&self, name: &Name, risks: &[TaskCrashRisk]) -> Option<Name> {
         let (record, _) = self.cluster.workers.get(name)?.registration.as_ref()?;
         self.cluster.ready.first(record, risks)
     }
@@ -125,7 +125,7 @@ impl<'a> AssignmentPlan<'a> {
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
     }
 
-    fn count(&self, worker: &WorkerEntry, risk: CrashRisk) -> usize {
+    fn count(&self, worker: &WorkerEntry, risk: TaskCrashRisk) -> usize {
         if self.cluster.risks.is_empty() {
             return 0;
         }

@@ -17,14 +17,14 @@ const MAX_BUFFERED_EVENTS: usize = 1 << 18;
 ///
 /// A watch buffers only 4,096 events, which a bulk submit produces while the master waits for one reply. A task on the
 /// session's thread therefore moves them to a larger buffer, even while the application's runtime is busy.
-pub(super) struct EventFeed(Arc<SharedFeed>);
+pub(super) struct MasterWatchFeed(Arc<SharedMasterWatchFeed>);
 
-struct SharedFeed {
-    state: Mutex<FeedState>,
+struct SharedMasterWatchFeed {
+    state: Mutex<MasterWatchFeedState>,
     has_events: Notify,
 }
 
-struct FeedState {
+struct MasterWatchFeedState {
     /// The watches that have not ended.
     watches: Vec<PersistentWatch>,
     events: Vec<WatchedEvent>,
@@ -32,14 +32,14 @@ struct FeedState {
     waker: Waker,
 }
 
-impl EventFeed {
+impl MasterWatchFeed {
     pub(super) async fn start(client: &Client, directories: [&str; 3]) -> Result<Self, Error> {
         let mut watches = Vec::new();
         for directory in directories {
             watches.push(until_answered(|| client.watch(directory, AddWatchMode::PersistentRecursive)).await?);
         }
-        let state = Mutex::new(FeedState { watches, events: Vec::new(), waker: Waker::noop().clone() });
-        let shared = Arc::new(SharedFeed { state, has_events: Notify::new() });
+        let state = Mutex::new(MasterWatchFeedState { watches, events: Vec::new(), waker: Waker::noop().clone() });
+        let shared = Arc::new(SharedMasterWatchFeed { state, has_events: Notify::new() });
         let background = Arc::clone(&shared);
         client.spawn_on_session_thread(poll_fn(move |context| {
             let mut state = background.lock();
@@ -50,7 +50,7 @@ impl EventFeed {
             }
             if state.watches.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         }));
-        Ok(EventFeed(shared))
+        Ok(MasterWatchFeed(shared))
     }
 
     /// Removes and returns the events so far. They include the event for every change that a reply has shown.
@@ -68,7 +68,7 @@ impl EventFeed {
     }
 }
 
-impl Drop for EventFeed {
+impl Drop for MasterWatchFeed {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.watches.clear();
@@ -76,16 +76,16 @@ impl Drop for EventFeed {
     }
 }
 
-impl SharedFeed {
-    fn lock(&self) -> MutexGuard<'_, FeedState> {
+impl SharedMasterWatchFeed {
+    fn lock(&self) -> MutexGuard<'_, MasterWatchFeedState> {
         // No code panics while holding this lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl FeedState {
+impl MasterWatchFeedState {
     fn fill(&mut self) {
-        let FeedState { watches, events, waker } = self;
+        let MasterWatchFeedState { watches, events, waker } = self;
         let mut context = Context::from_waker(waker);
         watches.retain_mut(|watch| {
             while let Poll::Ready(next) = watch.poll_next_unpin(&mut context) {

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use self::scheduler::{Deposed, Scheduler};
 use self::sweep::sweep_periodically;
-use self::term::Term;
+use self::term::MasterTerm;
 use super::event::{EventCallback, MasterEvent};
 use super::paths::ClusterPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
@@ -33,7 +33,7 @@ use crate::guard::held::HoldOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
-use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
+use crate::wait_queue::exclusive::{AcquiredEphemeralNode, EphemeralNodeClaim};
 
 /// A candidate for master. While elected, it assigns tasks, takes them back from dead workers and expires results.
 ///
@@ -90,8 +90,8 @@ impl Master {
         self
     }
 
-    /// Sets how long an uncollected outcome is kept, unless its task has [its own limit](super::Submit::result_ttl).
-    /// The default is one day.
+    /// Sets how long an uncollected outcome is kept, unless its task has [its own
+    /// limit](super::SubmitTaskBuilder::result_ttl). The default is one day.
     ///
     /// This is also the longest outage after which a submitter can still resolve a lost reply.
     pub fn result_ttl(mut self, ttl: Duration) -> Self {
@@ -161,7 +161,7 @@ impl Master {
         paths: &Arc<ClusterPaths>,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
-        let claim = ExclusiveClaim {
+        let claim = EphemeralNodeClaim {
             client: client.clone(),
             path: paths.master.clone(),
             payload: self.name.clone().into(),
@@ -185,14 +185,14 @@ impl Master {
         &self,
         client: &Client,
         paths: &Arc<ClusterPaths>,
-        won: &AcquiredClaim,
+        won: &AcquiredEphemeralNode,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
         let elected = shutdown.run_until_requested(read_election(client, paths, won)).await.transpose()?;
         let Some(stat) = elected.flatten() else { return Ok(()) };
         let (epoch, clock) = (stat.version, ServerClock::default());
         clock.record_sample(&stat);
-        let term = Term { client: client.clone(), paths: Arc::clone(paths), epoch, clock };
+        let term = MasterTerm { client: client.clone(), paths: Arc::clone(paths), epoch, clock };
         info!(name = self.name, epoch, "elected master");
         self.listener.emit(MasterEvent::Elected { epoch });
         let end = tokio::select! {
@@ -217,7 +217,11 @@ impl Default for Master {
 
 /// Returns the `Stat` of `/assign` that this election wrote, whose version is the master's epoch. Returns `None` if
 /// another master has been elected since.
-async fn read_election(client: &Client, paths: &ClusterPaths, won: &AcquiredClaim) -> Result<Option<Stat>, Error> {
+async fn read_election(
+    client: &Client,
+    paths: &ClusterPaths,
+    won: &AcquiredEphemeralNode,
+) -> Result<Option<Stat>, Error> {
     loop {
         let (data, stat) = until_answered(|| client.get_data(&paths.assign)).await?;
         if data != won.data {

@@ -16,7 +16,7 @@ pub(super) type Name = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CrashRisk {
+pub(super) enum TaskCrashRisk {
     Normal,
     /// A worker has died while it had this task and others.
     Suspect,
@@ -24,44 +24,44 @@ pub(super) enum CrashRisk {
     Isolated,
 }
 
-impl CrashRisk {
+impl TaskCrashRisk {
     pub(super) fn of(history: &TaskHistory) -> Self {
         match (history.isolate, history.deaths) {
-            (true, _) => CrashRisk::Isolated,
-            (false, 0) => CrashRisk::Normal,
-            (false, _) => CrashRisk::Suspect,
+            (true, _) => TaskCrashRisk::Isolated,
+            (false, 0) => TaskCrashRisk::Normal,
+            (false, _) => TaskCrashRisk::Suspect,
         }
     }
 }
 
 /// A task's position in its queue: the highest priority comes first, and then the oldest task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rank {
+pub(super) struct ReadyTaskSortKey {
     pub(super) priority: Reverse<i32>,
     pub(super) czxid: Zxid,
     pub(super) task: Name,
 }
 
 /// Maps each task to the time since which it has been ready.
-type ReadyQueue = BTreeMap<Rank, Instant>;
+type ReadyQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
-/// One queue for each kind and each [`CrashRisk`].
+/// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
 pub(super) struct ReadyQueues(BTreeMap<Name, [ReadyQueue; 3]>);
 
 impl ReadyQueues {
-    pub(super) fn insert(&mut self, kind: &Name, risk: CrashRisk, rank: Rank, since: Instant) {
+    pub(super) fn insert(&mut self, kind: &Name, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
 
-    pub(super) fn remove(&mut self, kind: &str, risk: CrashRisk, rank: &Rank) {
+    pub(super) fn remove(&mut self, kind: &str, risk: TaskCrashRisk, rank: &ReadyTaskSortKey) {
         if let Some(queues) = self.0.get_mut(kind) {
             queues[risk as usize].remove(rank);
         }
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[CrashRisk]) -> Option<Name> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<Name> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
@@ -72,7 +72,7 @@ impl ReadyQueues {
         self.0.keys()
     }
 
-    pub(super) fn count(&self, risk: CrashRisk) -> usize {
+    pub(super) fn count(&self, risk: TaskCrashRisk) -> usize {
         self.0.values().map(|queues| queues[risk as usize].len()).sum()
     }
 
@@ -96,7 +96,7 @@ impl ReadyQueues {
 fn oldest_head(queue: &ReadyQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
-        queue.range(Rank { priority, czxid: Zxid(i64::MIN), task: Name::default() }..).next()
+        queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: Name::default() }..).next()
     });
     heads.map(|(_, since)| *since).min()
 }

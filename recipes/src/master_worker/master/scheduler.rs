@@ -13,16 +13,16 @@ use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::cluster::{AssignmentState, ClusterState, Repair, TaskRead, WorkerEntry};
+use super::cluster::{AssignmentState, ClusterState, TaskRead, TaskRepairWrite, WorkerEntry};
 use super::dispatch::AssignmentPlan;
-use super::feed::EventFeed;
+use super::feed::MasterWatchFeed;
 use super::ready::Name;
-use super::term::Term;
+use super::term::MasterTerm;
 use super::unhandled::UnhandledKinds;
 use crate::common::error::is_session_over;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, NodeRead, Op, is_conflict, optional,
+    BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, NodeRead, is_conflict, optional,
 };
 use crate::master_worker::event::{EventCallback, MasterEvent};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -39,9 +39,9 @@ const CHECK_TASK_OP: usize = 1;
 pub(super) struct Deposed;
 
 pub(super) struct Scheduler<'a> {
-    term: &'a Term,
+    term: &'a MasterTerm,
     listener: &'a EventCallback<MasterEvent>,
-    feed: EventFeed,
+    feed: MasterWatchFeed,
     cluster: ClusterState,
     reader: BatchReader,
     writer: BatchWriter,
@@ -60,13 +60,13 @@ pub(super) struct Scheduler<'a> {
 /// One item of the master's multi.
 enum PlannedWrite {
     Repair(Name),
-    Assign { worker: Name, task: Name, ops: [Op; 3] },
-    RemoveInbox { worker: Name, ops: [Op; 1] },
+    Assign { worker: Name, task: Name, ops: [BatchOp; 3] },
+    RemoveInbox { worker: Name, ops: [BatchOp; 1] },
 }
 
 impl<'a> Scheduler<'a> {
     pub(super) async fn run(
-        term: &'a Term,
+        term: &'a MasterTerm,
         listener: &'a EventCallback<MasterEvent>,
         result_ttl: Duration,
     ) -> Result<Deposed, Error> {
@@ -74,7 +74,7 @@ impl<'a> Scheduler<'a> {
         let mut scheduler = Scheduler {
             term,
             listener,
-            feed: EventFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
+            feed: MasterWatchFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
             cluster: ClusterState::new(Arc::clone(paths), result_ttl),
             reader: BatchReader::new(),
             writer: BatchWriter::new(),
@@ -164,7 +164,7 @@ impl<'a> Scheduler<'a> {
 
     /// Lists the directories, after the election or after events were missed.
     async fn list(&mut self) -> Result<(), Error> {
-        let Term { client, paths, .. } = self.term;
+        let MasterTerm { client, paths, .. } = self.term;
         debug!("listing all tasks and workers");
         // After a reconnect, the new server may not have applied this master's earlier writes yet.
         until_answered(|| client.sync(&paths.assign)).await?;
@@ -185,7 +185,7 @@ impl<'a> Scheduler<'a> {
     }
 
     async fn read_worker(&mut self, worker: &Name) -> Result<(), Error> {
-        let Term { client, paths, .. } = self.term;
+        let MasterTerm { client, paths, .. } = self.term;
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
             Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
             Err(error) if is_session_over(&error) => return Err(error),
@@ -219,7 +219,7 @@ impl<'a> Scheduler<'a> {
         worker: &str,
         registered: Option<Zxid>,
     ) -> Result<Option<BTreeMap<Name, AssignmentState>>, Error> {
-        let Term { client, paths, .. } = self.term;
+        let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
@@ -239,7 +239,7 @@ impl<'a> Scheduler<'a> {
 
     /// Reads all stale tasks, so that the next assignments respect their priorities.
     async fn read_tasks(&mut self) -> Result<(), Error> {
-        let Term { client, paths, clock, .. } = self.term;
+        let MasterTerm { client, paths, clock, .. } = self.term;
         while !self.cluster.stale_tasks.is_empty() {
             let tasks: Vec<_> = self.cluster.stale_tasks.iter().take(MAX_READ_ITEMS).cloned().collect();
             let task_paths: Vec<_> = tasks.iter().map(|task| paths.task(task)).collect();
@@ -285,7 +285,7 @@ impl<'a> Scheduler<'a> {
         });
         changes.extend(departed.map(|(worker, _)| PlannedWrite::RemoveInbox {
             worker: Arc::clone(worker),
-            ops: [Op::Delete(paths.inbox(worker))],
+            ops: [BatchOp::Delete(paths.inbox(worker))],
         }));
         let limit = limit.saturating_sub(changes.len());
         for (worker, task) in AssignmentPlan::plan(&mut self.cluster, &mut self.turn, now, limit) {
@@ -293,9 +293,9 @@ impl<'a> Scheduler<'a> {
             let worker_version = registration.map_or(0, |(_, stat)| stat.version);
             let task_version = self.cluster.tasks.get(&task).map_or(0, |entry| entry.version);
             let ops = [
-                Op::Check(paths.worker(&worker), Version::Is(worker_version)),
-                Op::Check(paths.task(&task), Version::Is(task_version)),
-                Op::Create(paths.assignment(&worker, &task), Bytes::new()),
+                BatchOp::Check(paths.worker(&worker), Version::Is(worker_version)),
+                BatchOp::Check(paths.task(&task), Version::Is(task_version)),
+                BatchOp::Create(paths.assignment(&worker, &task), Bytes::new()),
             ];
             changes.push(PlannedWrite::Assign { worker, task, ops });
         }
@@ -305,7 +305,7 @@ impl<'a> Scheduler<'a> {
     async fn write(&mut self, changes: Vec<PlannedWrite>) -> Result<Option<Deposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
-            PlannedWrite::Repair(task) => repairs.get(task).map_or(&[][..], Repair::ops),
+            PlannedWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskRepairWrite::ops),
             PlannedWrite::Assign { ops, .. } => &ops[..],
             PlannedWrite::RemoveInbox { ops, .. } => &ops[..],
         }));
@@ -315,7 +315,7 @@ impl<'a> Scheduler<'a> {
         for (index, change) in changes.iter().enumerate() {
             match change {
                 PlannedWrite::Repair(task) if index < committed => {
-                    if let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
+                    if let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
                         transition.report();
                     }
                 }
@@ -338,7 +338,7 @@ impl<'a> Scheduler<'a> {
             BatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
             BatchOutcome::TooLarge(limit) => {
                 if let PlannedWrite::Repair(task) = &changes[0]
-                    && let Some(Repair::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
+                    && let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
@@ -351,7 +351,7 @@ impl<'a> Scheduler<'a> {
     }
 
     async fn on_rejection(&mut self, change: &PlannedWrite, op: usize, error: &Error) {
-        let Term { client, paths, .. } = self.term;
+        let MasterTerm { client, paths, .. } = self.term;
         debug!(%error, "master's multi was rejected");
         let worker = match change {
             PlannedWrite::Repair(task) => {

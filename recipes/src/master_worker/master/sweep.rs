@@ -6,16 +6,16 @@ use std::time::Duration;
 use menagerie_core::client::{Error, Version};
 use tracing::{info, warn};
 
-use super::term::Term;
+use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, Op};
+use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter};
 
 const SWEEPS_PER_TTL: u32 = 10;
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Periodically deletes the children of `directory` that are older than `ttl`.
-pub(super) async fn sweep_periodically(term: &Term, directory: &str, ttl: Duration) -> Infallible {
+pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: Duration) -> Infallible {
     loop {
         if let Err(error) = sweep(term, directory, ttl).await
             && !term.client.has_ended()
@@ -26,7 +26,7 @@ pub(super) async fn sweep_periodically(term: &Term, directory: &str, ttl: Durati
     }
 }
 
-async fn sweep(term: &Term, directory: &str, ttl: Duration) -> Result<(), Error> {
+async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), Error> {
     let names = children_or_empty(&term.client, directory).await?;
     if names.is_empty() {
         return Ok(());
@@ -39,7 +39,7 @@ async fn sweep(term: &Term, directory: &str, ttl: Duration) -> Result<(), Error>
             if let Ok(Some((_, stat))) = read
                 && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
             {
-                expired.push([Op::Delete(paths[next].clone())]);
+                expired.push([BatchOp::Delete(paths[next].clone())]);
                 newest = newest.max(stat.czxid.0);
             }
             next += 1;
@@ -53,7 +53,7 @@ async fn sweep(term: &Term, directory: &str, ttl: Duration) -> Result<(), Error>
     let (data, _) = until_answered(|| term.client.get_data(directory)).await?;
     let newest = newest.max(String::from_utf8_lossy(&data).parse().unwrap_or(0));
     let mut prefix = term.fence();
-    prefix.push(Op::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
+    prefix.push(BatchOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
     info!(directory, znodes = expired.len(), "deleting expired znodes");
     let (mut writer, mut rest) = (BatchWriter::new(), expired);
     while !rest.is_empty() {

@@ -6,11 +6,11 @@ use menagerie_core::client::{Client, Error, Version};
 
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
-use crate::master_worker::batch::Op;
+use crate::master_worker::batch::BatchOp;
 use crate::master_worker::paths::ClusterPaths;
 
 /// One term of a master, from its election until it is deposed.
-pub(super) struct Term {
+pub(super) struct MasterTerm {
     /// A handle that is bound to the session that owns `/master`.
     pub(super) client: Client,
     pub(super) paths: Arc<ClusterPaths>,
@@ -19,11 +19,14 @@ pub(super) struct Term {
     pub(super) clock: ServerClock,
 }
 
-impl Term {
+impl MasterTerm {
     /// Returns the checks that start each of the master's multis. They fail once it is deposed.
-    pub(super) fn fence(&self) -> Vec<Op> {
+    pub(super) fn fence(&self) -> Vec<BatchOp> {
         let paths = &self.paths;
-        vec![Op::Check(paths.master.clone(), Version::Any), Op::Check(paths.assign.clone(), Version::Is(self.epoch))]
+        vec![
+            BatchOp::Check(paths.master.clone(), Version::Any),
+            BatchOp::Check(paths.assign.clone(), Version::Is(self.epoch)),
+        ]
     }
 
     /// Returns the server's time in Unix milliseconds. It lags by at most one round trip, and is never ahead.

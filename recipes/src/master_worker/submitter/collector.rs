@@ -7,18 +7,18 @@ use menagerie_core::client::{self, Client, OneshotWatch};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-use super::receipt::UsedReceipts;
+use super::receipt::UsedSubmitReceipts;
 use crate::common::retry::until_answered;
-use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, MAX_WRITE_ITEMS, Op};
+use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, MAX_WRITE_ITEMS};
 use crate::master_worker::paths::ClusterPaths;
 
-pub(super) struct ReadRequest {
+pub(super) struct TaskOutcomeReadRequest {
     /// The path of the status znode.
     pub(super) path: String,
     pub(super) reply: oneshot::Sender<Result<Option<Bytes>, client::Error>>,
 }
 
-pub(super) struct DeleteRequest {
+pub(super) struct TaskDeleteRequest {
     pub(super) task: String,
     /// A watch on the task. Letting the deletion trigger it saves the request that would remove it.
     pub(super) _watch: Option<OneshotWatch>,
@@ -27,7 +27,7 @@ pub(super) struct DeleteRequest {
 }
 
 /// Serves reads until all senders are gone.
-pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<ReadRequest>) {
+pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<TaskOutcomeReadRequest>) {
     let (mut reader, mut batch) = (BatchReader::new(), Vec::new());
     while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
         let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
@@ -42,13 +42,13 @@ pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::Unbounded
 pub(super) async fn delete_tasks(
     client: &Client,
     paths: &ClusterPaths,
-    receipts: &UsedReceipts,
-    mut requests: mpsc::UnboundedReceiver<DeleteRequest>,
+    receipts: &UsedSubmitReceipts,
+    mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
     let (mut writer, mut received) = (BatchWriter::new(), Vec::new());
     while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {
-        let with_ops = |request: DeleteRequest| {
-            ([Op::Delete(paths.status(&request.task)), Op::Delete(paths.task(&request.task))], request)
+        let with_ops = |request: TaskDeleteRequest| {
+            ([BatchOp::Delete(paths.status(&request.task)), BatchOp::Delete(paths.task(&request.task))], request)
         };
         let mut queue: DeleteQueue = received.drain(..).map(with_ops).collect();
         while !queue.is_empty() {
@@ -60,12 +60,12 @@ pub(super) async fn delete_tasks(
     }
 }
 
-type DeleteQueue = VecDeque<([Op; 2], DeleteRequest)>;
+type DeleteQueue = VecDeque<([BatchOp; 2], TaskDeleteRequest)>;
 
 async fn delete_batch(
     client: &Client,
     paths: &ClusterPaths,
-    receipts: &UsedReceipts,
+    receipts: &UsedSubmitReceipts,
     writer: &mut BatchWriter,
     queue: &mut DeleteQueue,
 ) -> Result<(), client::Error> {
@@ -75,7 +75,7 @@ async fn delete_batch(
         BatchOutcome::Committed(_) => drop(queue.drain(..count)),
         BatchOutcome::Retry | BatchOutcome::PrefixRejected { .. } => {}
         BatchOutcome::TooLarge(limit) => {
-            if let Some((_, DeleteRequest { task, .. })) = &queue.pop_front() {
+            if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
                 warn!(task, limit, "request to delete a finished task is too large; the task remains until it expires");
             }
         }

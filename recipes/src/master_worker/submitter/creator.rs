@@ -10,11 +10,11 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::receipt::{self, LostMultiOutcome, UsedReceipts};
+use super::receipt::{self, LostMultiOutcome, UsedSubmitReceipts};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
-use crate::master_worker::batch::{BatchOutcome, BatchWriter, MAX_WRITE_ITEMS, Op};
+use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchWriter, MAX_WRITE_ITEMS};
 use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
@@ -35,7 +35,7 @@ const LARGE_TASK_BYTES: usize = 32 << 10;
 /// task that could not be retried is rejected at once, even if the limit is the server's.
 const HEADROOM_BYTES: usize = 16 << 10;
 
-pub(super) struct CreateRequest {
+pub(super) struct TaskCreateRequest {
     pub(super) data: Bytes,
     /// The task's name, if it has an idempotency key.
     pub(super) name: Option<String>,
@@ -47,8 +47,8 @@ pub(super) struct CreateRequest {
 pub(super) struct TaskCreator<'a> {
     client: &'a Client,
     paths: &'a ClusterPaths,
-    receipts: &'a UsedReceipts,
-    queue: VecDeque<CreateRequest>,
+    receipts: &'a UsedSubmitReceipts,
+    queue: VecDeque<TaskCreateRequest>,
     writer: BatchWriter,
     counter: Option<SequenceLowerBound>,
     /// The highest zxid that the client has seen in any session.
@@ -66,7 +66,7 @@ struct SequenceLowerBound {
 }
 
 impl<'a> TaskCreator<'a> {
-    pub(super) fn new(client: &'a Client, paths: &'a ClusterPaths, receipts: &'a UsedReceipts) -> Self {
+    pub(super) fn new(client: &'a Client, paths: &'a ClusterPaths, receipts: &'a UsedSubmitReceipts) -> Self {
         let (queue, writer) = (VecDeque::new(), BatchWriter::new());
         TaskCreator {
             client,
@@ -82,7 +82,7 @@ impl<'a> TaskCreator<'a> {
     }
 
     /// Serves requests until all senders are gone.
-    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<CreateRequest>) {
+    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TaskCreateRequest>) {
         loop {
             if self.queue.is_empty() {
                 let next = if self.receipts.is_empty() {
@@ -133,7 +133,7 @@ impl<'a> TaskCreator<'a> {
         let receipt = receipt::new_path(self.paths);
         // This read is sent just ahead of the multi, so it adds no round trip and gives a close lower bound.
         let reading = is_recent.then(|| self.client.exists(&self.paths.tasks));
-        let (prefix, before) = (vec![Op::Create(receipt.clone(), padding)], self.last_zxid());
+        let (prefix, before) = (vec![BatchOp::Create(receipt.clone(), padding)], self.last_zxid());
         let outcome = self.receipts.commit(&mut self.writer, self.client, prefix, &batch).await?;
         if let Some(reading) = reading
             && let Ok(Some(stat)) = reading.await
@@ -175,7 +175,7 @@ impl<'a> TaskCreator<'a> {
 
     /// Returns the operations for the leading requests. A repeated key starts the next batch, so that its rejection
     /// means that the task exists.
-    async fn items(&mut self) -> Result<Vec<Vec<Op>>, client::Error> {
+    async fn items(&mut self) -> Result<Vec<Vec<BatchOp>>, client::Error> {
         if self.has_overflowed && self.own_numbers.end - self.own_numbers.start < MAX_WRITE_ITEMS as SequenceNumber {
             self.reserve_numbers().await?;
         }
@@ -184,13 +184,13 @@ impl<'a> TaskCreator<'a> {
             let data = request.data.clone();
             let create = match &request.name {
                 Some(name) if !keyed.insert(name) => break,
-                Some(name) => Op::Create(self.paths.task(name), data),
+                Some(name) => BatchOp::Create(self.paths.task(name), data),
                 None => match self.own_numbers.next() {
-                    Some(number) => Op::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data),
-                    None => Op::CreateSequential(self.paths.task(TASK_PREFIX), data),
+                    Some(number) => BatchOp::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data),
+                    None => BatchOp::CreateSequential(self.paths.task(TASK_PREFIX), data),
                 },
             };
-            items.push([create].into_iter().chain(request.replaces.clone().map(Op::Delete)).collect());
+            items.push([create].into_iter().chain(request.replaces.clone().map(BatchOp::Delete)).collect());
         }
         Ok(items)
     }
@@ -217,11 +217,11 @@ impl<'a> TaskCreator<'a> {
     }
 
     /// Answers the requests of a multi whose reply was lost, unless it turns out not to have been applied.
-    async fn resolve(&mut self, receipt: String, items: &[Vec<Op>], before: Zxid, source: client::Error) {
+    async fn resolve(&mut self, receipt: String, items: &[Vec<BatchOp>], before: Zxid, source: client::Error) {
         // The tasks outlive the session, so even a submitter that is bound to it checks in the next one.
         let (client, paths) = (self.client.unbound(), self.paths);
         let lowest = self.counter.take().map_or(0, |counter| counter.number);
-        let is_sequential = |item: &Vec<Op>| matches!(item[0], Op::CreateSequential(..));
+        let is_sequential = |item: &Vec<BatchOp>| matches!(item[0], BatchOp::CreateSequential(..));
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
             Ok(LostMultiOutcome::NotApplied) => return self.receipts.add(receipt),
             Ok(LostMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
@@ -242,7 +242,7 @@ impl<'a> TaskCreator<'a> {
         let is_complete = found.len() == items.iter().filter(|item| is_sequential(item)).count();
         let mut creates = items.iter().map(|item| &item[0]);
         self.reply(items.len(), |request| {
-            if let Some(Op::Create(path, _)) = creates.next() {
+            if let Some(BatchOp::Create(path, _)) = creates.next() {
                 return Ok(path::name(path).to_owned());
             }
             // If some tasks have already finished and been deleted, the others are recognized by their content.
@@ -272,7 +272,7 @@ impl<'a> TaskCreator<'a> {
         self.counter = Some(SequenceLowerBound { number, at: Instant::now() });
     }
 
-    fn reply(&mut self, count: usize, mut answer: impl FnMut(&CreateRequest) -> Result<String, Error>) {
+    fn reply(&mut self, count: usize, mut answer: impl FnMut(&TaskCreateRequest) -> Result<String, Error>) {
         for request in self.queue.drain(..count) {
             let answer = answer(&request);
             drop(request.reply.send(answer));

@@ -8,9 +8,9 @@ use menagerie_core::client::{Client, EventKind, OneshotWatch};
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
-use super::collector::{DeleteRequest, ReadRequest, delete_tasks, read_statuses};
-use super::creator::{CreateRequest, TaskCreator};
-use super::receipt::UsedReceipts;
+use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
+use super::creator::{TaskCreateRequest, TaskCreator};
+use super::receipt::UsedSubmitReceipts;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::master_worker::batch::optional;
@@ -28,9 +28,9 @@ struct SubmitDrivers(Mutex<BTreeMap<String, Weak<SubmitDriver>>>);
 pub(super) struct SubmitDriver {
     pub(super) client: Client,
     pub(super) paths: Arc<ClusterPaths>,
-    creates: mpsc::UnboundedSender<CreateRequest>,
-    reads: mpsc::UnboundedSender<ReadRequest>,
-    deletes: mpsc::UnboundedSender<DeleteRequest>,
+    creates: mpsc::UnboundedSender<TaskCreateRequest>,
+    reads: mpsc::UnboundedSender<TaskOutcomeReadRequest>,
+    deletes: mpsc::UnboundedSender<TaskDeleteRequest>,
 }
 
 impl SubmitDriver {
@@ -64,7 +64,7 @@ impl SubmitDriver {
         client.spawn(async move { is_alive.closed().await });
         // On the session's own thread, a request needs no more thread switches than a direct call.
         driver.client.spawn_on_session_thread(async move {
-            let receipts = UsedReceipts::default();
+            let receipts = UsedSubmitReceipts::default();
             let serve = futures_util::future::join3(
                 TaskCreator::new(&client, &paths, &receipts).run(create_requests),
                 read_statuses(&client, read_requests),
@@ -88,7 +88,7 @@ impl SubmitDriver {
     ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
         // If the task has ended, this drops `reply`.
-        drop(self.creates.send(CreateRequest { data, name, replaces, reply }));
+        drop(self.creates.send(TaskCreateRequest { data, name, replaces, reply }));
         let driver = Arc::clone(self);
         async move { replied.await.unwrap_or_else(|_| Err(driver.ended())) }
     }
@@ -123,7 +123,7 @@ impl SubmitDriver {
     /// Reads the status of a finished task.
     pub(super) async fn read_status(&self, task: &str) -> Result<StatusRecord, Error> {
         let (path, (reply, replied)) = (self.paths.status(task), oneshot::channel());
-        drop(self.reads.send(ReadRequest { path: path.clone(), reply }));
+        drop(self.reads.send(TaskOutcomeReadRequest { path: path.clone(), reply }));
         match replied.await.map_err(|_| self.ended())?? {
             Some(data) => StatusRecord::decode(&data, &path),
             None => Err(Error::TaskNotFound { task: task.to_owned() }),
@@ -136,7 +136,7 @@ impl SubmitDriver {
     pub(super) fn collect(&self, task: &str, watch: Option<OneshotWatch>) -> oneshot::Receiver<()> {
         let (done, finished) = oneshot::channel();
         if !is_keyed(task) {
-            drop(self.deletes.send(DeleteRequest { task: task.to_owned(), _watch: watch, _done: done }));
+            drop(self.deletes.send(TaskDeleteRequest { task: task.to_owned(), _watch: watch, _done: done }));
         }
         finished
     }

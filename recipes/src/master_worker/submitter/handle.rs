@@ -88,8 +88,8 @@ impl<O> TaskHandle<O> {
     /// Waits for the task to finish, *collects* it by deleting its znodes, and returns its output.
     ///
     /// The handle and its clones keep the outcome, so this can be called again. A task with an
-    /// [idempotency key](super::Submit::key) is not deleted, and neither is one whose output cannot be decoded. A
-    /// failure to delete the task is only logged.
+    /// [idempotency key](super::SubmitTaskBuilder::key) is not deleted, and neither is one whose output cannot be
+    /// decoded. A failure to delete the task is only logged.
     ///
     /// # Errors
     /// - [`Error::TaskFailed`] or [`Error::TaskCancelled`] if that is the task's outcome.

@@ -22,7 +22,7 @@ use self::handle::{DECODE_RAW, Decode};
 pub use self::results::TaskResults;
 pub use self::status::TaskStatus;
 use self::submit::SubmitTemplate;
-pub use self::submit::{Submit, SubmitAll};
+pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
 use super::batch::optional;
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
@@ -72,25 +72,25 @@ impl TaskClient {
         self
     }
 
-    /// Prepares to submit a task. See [`Submit`] for its options and errors.
+    /// Prepares to submit a task. See [`SubmitTaskBuilder`] for its options and errors.
     #[cfg(feature = "json")]
     #[expect(clippy::needless_pass_by_value, reason = "a task is usually constructed in the call")]
-    pub fn submit<T: TaskKind>(&self, task: T) -> Submit<T::Output> {
+    pub fn submit<T: TaskKind>(&self, task: T) -> SubmitTaskBuilder<T::Output> {
         SubmitTemplate::new(self, T::NAME, kind::decode).one(kind::encode(&task))
     }
 
-    /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAll`].
+    /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAllTasksBuilder`].
     #[cfg(feature = "json")]
     pub fn submit_all<'a, T: TaskKind>(
         &self,
         tasks: impl IntoIterator<Item = T, IntoIter: Send + 'a>,
-    ) -> SubmitAll<'a, T::Output> {
+    ) -> SubmitAllTasksBuilder<'a, T::Output> {
         SubmitTemplate::new(self, T::NAME, kind::decode)
             .many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
     }
 
     /// Like [`TaskClient::submit`], but the input and the output are bytes.
-    pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> Submit<Bytes> {
+    pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> SubmitTaskBuilder<Bytes> {
         SubmitTemplate::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
     }
 
@@ -99,7 +99,7 @@ impl TaskClient {
         &self,
         kind: impl Into<String>,
         payloads: impl IntoIterator<Item: Into<Bytes>, IntoIter: Send + 'a>,
-    ) -> SubmitAll<'a, Bytes> {
+    ) -> SubmitAllTasksBuilder<'a, Bytes> {
         SubmitTemplate::new(self, kind, DECODE_RAW)
             .many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
     }
@@ -172,7 +172,7 @@ impl TaskClient {
     ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
-    /// Otherwise the same as for [`Submit`].
+    /// Otherwise the same as for [`SubmitTaskBuilder`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the dead letter may or may not be requeued. It is never requeued twice.

@@ -12,7 +12,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, Op, optional};
+use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, optional};
 use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX, ensure_directory};
 
 /// The data of a receipt that its submitter created afterwards, so that the lost multi can never be applied.
@@ -27,9 +27,9 @@ pub(super) fn new_path(paths: &ClusterPaths) -> String {
 
 /// The receipts that are no longer needed. Deleting them along with another write saves a transaction.
 #[derive(Debug, Default)]
-pub(super) struct UsedReceipts(Mutex<Vec<String>>);
+pub(super) struct UsedSubmitReceipts(Mutex<Vec<String>>);
 
-impl UsedReceipts {
+impl UsedSubmitReceipts {
     pub(super) fn add(&self, path: String) {
         self.paths().push(path);
     }
@@ -43,11 +43,11 @@ impl UsedReceipts {
         &self,
         writer: &mut BatchWriter,
         client: &Client,
-        mut prefix: Vec<Op>,
-        items: &[&[Op]],
+        mut prefix: Vec<BatchOp>,
+        items: &[&[BatchOp]],
     ) -> Result<BatchOutcome, Error> {
         let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
-        prefix.extend(used.iter().cloned().map(Op::Delete));
+        prefix.extend(used.iter().cloned().map(BatchOp::Delete));
         let outcome = match writer.commit(client, &prefix, items).await? {
             committed @ BatchOutcome::Committed(_) => return Ok(committed),
             // The receipt is gone, or it cannot be deleted and is left to the master.

@@ -39,8 +39,8 @@ pub(super) type Payloads<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>
 /// - [`Error::Lost`] if the reply was lost, and the task has run and was deleted before the client could reconnect.
 ///
 /// # Cancel safety
-/// If the future is dropped, the task may or may not be submitted. An [idempotency key](Submit::key) makes it safe to
-/// submit the task again.
+/// If the future is dropped, the task may or may not be submitted. An [idempotency key](SubmitTaskBuilder::key) makes
+/// it safe to submit the task again.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
@@ -52,7 +52,7 @@ pub(super) type Payloads<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>
 /// # Ok(()) });
 /// ```
 #[must_use = "a task is not submitted until this is awaited"]
-pub struct Submit<O> {
+pub struct SubmitTaskBuilder<O> {
     template: SubmitTemplate<O>,
     payload: Result<Bytes, CodecError>,
     key: Option<String>,
@@ -79,7 +79,7 @@ pub struct Submit<O> {
 /// # Ok(()) });
 /// ```
 #[must_use = "no task is submitted until this is awaited"]
-pub struct SubmitAll<'a, O> {
+pub struct SubmitAllTasksBuilder<'a, O> {
     template: SubmitTemplate<O>,
     payloads: Payloads<'a>,
 }
@@ -145,21 +145,21 @@ macro_rules! task_options {
     };
 }
 
-impl<O> Submit<O> {
+impl<O> SubmitTaskBuilder<O> {
     task_options!();
 
     /// Sets an idempotency key of at most 256 bytes. If a task of this kind with this key exists, the submit returns a
     /// handle to that task, and its own input and options are ignored.
     ///
     /// Collecting does not delete such a task, so all its submitters get the same outcome, even a failure. The key
-    /// becomes free when the outcome [expires](Submit::result_ttl).
+    /// becomes free when the outcome [expires](SubmitTaskBuilder::result_ttl).
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
     }
 }
 
-impl<O> SubmitAll<'_, O> {
+impl<O> SubmitAllTasksBuilder<'_, O> {
     task_options!();
 }
 
@@ -172,12 +172,12 @@ impl<O> SubmitTemplate<O> {
         }
     }
 
-    pub(super) fn one(self, payload: Result<Bytes, CodecError>) -> Submit<O> {
-        Submit { template: self, payload, key: None }
+    pub(super) fn one(self, payload: Result<Bytes, CodecError>) -> SubmitTaskBuilder<O> {
+        SubmitTaskBuilder { template: self, payload, key: None }
     }
 
-    pub(super) fn many(self, payloads: Payloads<'_>) -> SubmitAll<'_, O> {
-        SubmitAll { template: self, payloads }
+    pub(super) fn many(self, payloads: Payloads<'_>) -> SubmitAllTasksBuilder<'_, O> {
+        SubmitAllTasksBuilder { template: self, payloads }
     }
 
     /// Validates the options, selects the client and opens the span.
@@ -197,12 +197,12 @@ impl<O> SubmitTemplate<O> {
     }
 }
 
-impl<O: 'static> IntoFuture for Submit<O> {
+impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
     type Output = Result<TaskHandle<O>, Error>;
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Submit { mut template, payload, key } = self;
+        let SubmitTaskBuilder { mut template, payload, key } = self;
         Box::pin(async move {
             if key.as_ref().is_some_and(|key| key.is_empty() || key.len() > MAX_KEY_BYTES) {
                 return Err(Error::Invalid(format!("an idempotency key must have 1 to {MAX_KEY_BYTES} bytes")));
@@ -219,12 +219,12 @@ impl<O: 'static> IntoFuture for Submit<O> {
     }
 }
 
-impl<'a, O: 'static> IntoFuture for SubmitAll<'a, O> {
+impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
     type Output = Result<TaskResults<O>, Error>;
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let SubmitAll { mut template, mut payloads } = self;
+        let SubmitAllTasksBuilder { mut template, mut payloads } = self;
         Box::pin(async move {
             let (driver, span) = template.begin().await?;
             let (mut pending, mut submitted) = (VecDeque::new(), Vec::new());
@@ -247,14 +247,14 @@ impl<'a, O: 'static> IntoFuture for SubmitAll<'a, O> {
     }
 }
 
-impl<O> fmt::Debug for Submit<O> {
+impl<O> fmt::Debug for SubmitTaskBuilder<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Submit").field("kind", &self.template.record.kind).finish_non_exhaustive()
+        f.debug_struct("SubmitTaskBuilder").field("kind", &self.template.record.kind).finish_non_exhaustive()
     }
 }
 
-impl<O> fmt::Debug for SubmitAll<'_, O> {
+impl<O> fmt::Debug for SubmitAllTasksBuilder<'_, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SubmitAll").field("kind", &self.template.record.kind).finish_non_exhaustive()
+        f.debug_struct("SubmitAllTasksBuilder").field("kind", &self.template.record.kind).finish_non_exhaustive()
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::master_worker::paths::ClusterPaths;
-use crate::master_worker::transition::Assignment;
+use crate::master_worker::transition::TaskAssignment;
 
 /// The value of [`TaskAttempt::progress`] while there is nothing to write. It is the bit pattern of a NaN.
 const NO_PROGRESS: u64 = u64::MAX;
@@ -44,7 +44,7 @@ pub(super) struct WorkerRegistration {
 /// The state of one attempt, which its handler and the worker's loop share.
 #[derive(Debug)]
 pub(super) struct TaskAttempt {
-    pub(super) assignment: Assignment,
+    pub(super) assignment: TaskAssignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
     registration: Arc<WorkerRegistration>,
@@ -89,7 +89,7 @@ impl TaskContext {
         self.0.is_over.load(Ordering::Acquire)
     }
 
-    /// Returns the submitter's [trace context](crate::master_worker::Submit::trace_context), if it set one.
+    /// Returns the submitter's [trace context](crate::master_worker::SubmitTaskBuilder::trace_context), if it set one.
     pub fn trace_context(&self) -> Option<&str> {
         self.0.assignment.record.options.trace_context.as_deref()
     }
@@ -102,7 +102,7 @@ impl TaskContext {
     /// Starts a batch of writes that is applied only while this attempt has the task. It fails if the task has been
     /// assigned again, even to the same worker.
     pub fn fenced(&self) -> FencedMulti {
-        let (Assignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
+        let (TaskAssignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
         let assignment = registration.paths.assignment(worker, task);
         FencedMulti::new(&registration.client, [assignment.as_str()])
             .while_version(registration.paths.task(task), *version)
@@ -110,7 +110,7 @@ impl TaskContext {
 }
 
 impl TaskAttempt {
-    pub(super) fn new(assignment: Assignment, czxid: Zxid, registration: Arc<WorkerRegistration>) -> Arc<Self> {
+    pub(super) fn new(assignment: TaskAssignment, czxid: Zxid, registration: Arc<WorkerRegistration>) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
         Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }

@@ -25,20 +25,20 @@ use super::handler::{HandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::execution::attempt::panic_error;
-use crate::execution::drain::Drainable;
+use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::HandlerSlots;
-use crate::master_worker::batch::{BatchOutcome, BatchReader, BatchWriter, NodeRead, Op, optional};
+use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, NodeRead, optional};
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
 use crate::master_worker::transition::{
-    Assignment, AssignmentEnd, is_finished, is_obsolete, make_room_for_dead_letter,
+    TaskAssignment, TaskAssignmentEnd, is_finished, is_obsolete, make_room_for_dead_letter,
 };
 
 /// The minimum time between two writes of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct Inbox<'a> {
+pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
     registration: Arc<WorkerRegistration>,
     path: String,
@@ -46,7 +46,7 @@ pub(super) struct Inbox<'a> {
     abandoned: watch::Receiver<usize>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,
-    entries: BTreeMap<String, Entry>,
+    entries: BTreeMap<String, AssignmentInboxEntry>,
     /// The tasks whose assignment must be read.
     stale: BTreeSet<String>,
     /// The tasks to leave alone until `retry_at`, because a request for them was denied.
@@ -65,15 +65,15 @@ pub(super) struct Inbox<'a> {
 }
 
 /// An assignment in the inbox.
-struct Entry {
+struct AssignmentInboxEntry {
     czxid: Zxid,
-    phase: Phase,
+    phase: AssignmentInboxPhase,
 }
 
-enum Phase {
+enum AssignmentInboxPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveAttempt),
-    Ending(Box<AssignmentEnd>),
+    Ending(Box<TaskAssignmentEnd>),
 }
 
 /// Cancels its handler when it is dropped.
@@ -81,7 +81,7 @@ struct ActiveAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
-    progress: Option<[Op; 2]>,
+    progress: Option<[BatchOp; 2]>,
 }
 
 impl Drop for ActiveAttempt {
@@ -91,21 +91,21 @@ impl Drop for ActiveAttempt {
     }
 }
 
-impl Entry {
-    fn pending_ops(&self) -> Option<&[Op]> {
+impl AssignmentInboxEntry {
+    fn pending_ops(&self) -> Option<&[BatchOp]> {
         match &self.phase {
-            Phase::Active(active) => active.progress.as_ref().map(|ops| &ops[..]),
-            Phase::Ending(transition) => Some(transition.ops()),
+            AssignmentInboxPhase::Active(active) => active.progress.as_ref().map(|ops| &ops[..]),
+            AssignmentInboxPhase::Ending(transition) => Some(transition.ops()),
         }
     }
 
     /// Returns `true` if the entry has an attempt whose outcome is not stored yet.
     fn has_work(&self) -> bool {
-        !matches!(&self.phase, Phase::Ending(transition) if !transition.ends_attempt())
+        !matches!(&self.phase, AssignmentInboxPhase::Ending(transition) if !transition.ends_attempt())
     }
 }
 
-impl Drainable for Inbox<'_> {
+impl DrainableJobConsumer for AssignmentInbox<'_> {
     async fn run(&mut self) -> Result<(), Error> {
         loop {
             while let Some(event) = self.watch.as_mut().and_then(|watch| watch.next().now_or_never()?) {
@@ -133,7 +133,7 @@ impl Drainable for Inbox<'_> {
     }
 
     fn has_started_jobs(&self) -> bool {
-        self.entries.values().any(Entry::has_work)
+        self.entries.values().any(AssignmentInboxEntry::has_work)
     }
 
     fn cancel_running(&mut self) {
@@ -149,7 +149,7 @@ impl Drainable for Inbox<'_> {
     }
 }
 
-impl<'a> Inbox<'a> {
+impl<'a> AssignmentInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
@@ -157,7 +157,7 @@ impl<'a> Inbox<'a> {
         record: &WorkerRecord,
         slots: &'a HandlerSlots,
     ) -> Self {
-        Inbox {
+        AssignmentInbox {
             worker,
             path: registration.paths.inbox(&worker.name),
             registration: Arc::new(registration),
@@ -203,8 +203,10 @@ impl<'a> Inbox<'a> {
         if self.retry_at.is_none() {
             self.backoff = Backoff::new();
         }
-        let has_progress =
-            |entry: &Entry| matches!(&entry.phase, Phase::Active(active) if active.attempt.has_progress());
+        let has_progress = |entry: &AssignmentInboxEntry| match &entry.phase {
+            AssignmentInboxPhase::Active(active) => active.attempt.has_progress(),
+            _ => false,
+        };
         let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).min();
         let Some(watch) = &mut self.watch else { return };
@@ -270,7 +272,7 @@ impl<'a> Inbox<'a> {
         task: &str,
         assignment: NodeRead,
         record: NodeRead,
-    ) -> Result<Option<(Assignment, Zxid)>, client::Error> {
+    ) -> Result<Option<(TaskAssignment, Zxid)>, client::Error> {
         // An assignment that is older than the registration belonged to a dead worker. The master counts the death.
         let czxid = assignment?.map(|(_, stat)| stat.czxid).filter(|czxid| *czxid > self.registration.czxid);
         let Some(czxid) = czxid else {
@@ -284,11 +286,15 @@ impl<'a> Inbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((data, stat)) = unfinished else {
-            let phase = Phase::Ending(Box::new(AssignmentEnd::unassign(&self.registration.paths, &worker, &task)));
-            self.entries.insert(task, Entry { czxid, phase });
+            let phase = AssignmentInboxPhase::Ending(Box::new(TaskAssignmentEnd::unassign(
+                &self.registration.paths,
+                &worker,
+                &task,
+            )));
+            self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return Ok(None);
         };
-        Ok(Some((Assignment { worker, task, version: stat.version, record: TaskRecord::decode(&data) }, czxid)))
+        Ok(Some((TaskAssignment { worker, task, version: stat.version, record: TaskRecord::decode(&data) }, czxid)))
     }
 
     fn drop_entry(&mut self, task: &str) {
@@ -298,11 +304,11 @@ impl<'a> Inbox<'a> {
         }
     }
 
-    fn start(&mut self, assignment: Assignment, czxid: Zxid) {
+    fn start(&mut self, assignment: TaskAssignment, czxid: Zxid) {
         let task = assignment.task.clone();
         if self.wanted_slots() == 0 {
-            let phase = Phase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
-            self.entries.insert(task, Entry { czxid, phase });
+            let phase = AssignmentInboxPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
+            self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
         }
         let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
@@ -313,8 +319,8 @@ impl<'a> Inbox<'a> {
             if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
-        let phase = Phase::Active(ActiveAttempt { attempt, handler, progress: None });
-        self.entries.insert(task, Entry { czxid, phase });
+        let phase = AssignmentInboxPhase::Active(ActiveAttempt { attempt, handler, progress: None });
+        self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
     }
 
     /// Turns finished handlers and new progress into pending writes.
@@ -330,12 +336,12 @@ impl<'a> Inbox<'a> {
             return;
         }
         for (task, entry) in &mut self.entries {
-            if let Phase::Active(active) = &mut entry.phase
+            if let AssignmentInboxPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
                 active.progress = Some([
-                    Op::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
-                    Op::Set(paths.assignment(&self.worker.name, task), encode_progress(fraction), Version::Any),
+                    BatchOp::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
+                    BatchOp::Set(paths.assignment(&self.worker.name, task), encode_progress(fraction), Version::Any),
                 ]);
                 self.next_progress = now + PROGRESS_INTERVAL;
             }
@@ -348,22 +354,22 @@ impl<'a> Inbox<'a> {
         if let Some(task) = self.handler_tasks.remove(&id)
             && let Some(result) = result
             && let Some(entry) = self.entries.get_mut(&task)
-            && let Phase::Active(active) = &entry.phase
+            && let AssignmentInboxPhase::Active(active) = &entry.phase
             && active.handler.id() == id
         {
             let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
-            entry.phase = Phase::Ending(Box::new(transition));
+            entry.phase = AssignmentInboxPhase::Ending(Box::new(transition));
         }
     }
 
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
     fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
         for entry in self.entries.values_mut() {
-            if let Phase::Active(active) = &entry.phase
+            if let AssignmentInboxPhase::Active(active) = &entry.phase
                 && select(&active.attempt)
             {
                 let transition = active.attempt.assignment.clone().hand_back(&self.registration.paths);
-                entry.phase = Phase::Ending(Box::new(transition));
+                entry.phase = AssignmentInboxPhase::Ending(Box::new(transition));
             }
         }
     }
@@ -377,7 +383,7 @@ impl<'a> Inbox<'a> {
         let mut prefix = Vec::new();
         if self.advertised != Some(wanted) {
             let record = self.worker.record(wanted.0, wanted.1);
-            prefix.push(Op::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
+            prefix.push(BatchOp::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
         }
         let writable = self.entries.iter().filter(|(task, _)| !self.deferred.contains(*task));
         let pending: Vec<_> = writable.filter_map(|(task, entry)| Some((task, entry.pending_ops()?))).collect();
@@ -416,8 +422,8 @@ impl<'a> Inbox<'a> {
                 }
             }
             BatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                Some(Phase::Ending(transition)) => transition.shrink(paths, &limit),
-                Some(Phase::Active(active)) => active.progress = None,
+                Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
                 None => {}
             },
         }
@@ -426,8 +432,8 @@ impl<'a> Inbox<'a> {
 
     fn on_committed(&mut self, task: String) {
         match self.entries.get_mut(&task).map(|entry| &mut entry.phase) {
-            Some(Phase::Active(active)) => active.progress = None,
-            Some(Phase::Ending(transition)) => {
+            Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
+            Some(AssignmentInboxPhase::Ending(transition)) => {
                 transition.report();
                 let is_final = transition.is_final();
                 self.entries.remove(&task);

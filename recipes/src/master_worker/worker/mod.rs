@@ -19,7 +19,7 @@ use tracing::{info, warn};
 pub use self::context::TaskContext;
 use self::context::WorkerRegistration;
 use self::handler::{Codecs, ErasedHandler};
-use self::inbox::Inbox;
+use self::inbox::AssignmentInbox;
 use super::event::{EventCallback, WorkerEvent};
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
@@ -28,14 +28,14 @@ use super::record::{WorkerRecord, check_word, default_name};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::Backoff;
 use crate::common::shutdown::ShutdownSignal;
-use crate::execution::drain::{DEFAULT_GRACE_PERIOD, Drainable, flush, run_and_drain};
+use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::slots::HandlerSlots;
 use crate::guard::held::{HeldResource, HoldOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
-use crate::wait_queue::exclusive::ExclusiveClaim;
+use crate::wait_queue::exclusive::EphemeralNodeClaim;
 
 /// A worker that executes the tasks assigned by a [`Master`](super::Master), using one handler per task kind.
 ///
@@ -253,7 +253,7 @@ impl Worker {
             czxid: Zxid(held.token().number()),
             progress_reported: tokio::sync::Notify::new(),
         };
-        let mut inbox = Inbox::new(self, registration, &record, slots);
+        let mut inbox = AssignmentInbox::new(self, registration, &record, slots);
         let end = loop {
             let loss = tokio::select! {
                 biased;
@@ -289,7 +289,7 @@ impl Worker {
         paths: &ClusterPaths,
         record: &WorkerRecord,
     ) -> Result<HeldResource, Error> {
-        let claim = ExclusiveClaim {
+        let claim = EphemeralNodeClaim {
             client: client.clone(),
             path: paths.worker(&self.name),
             payload: record.encode(),

@@ -50,7 +50,7 @@ const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
 /// ```
 #[derive(Debug)]
 pub struct DockerEnsemble {
-    members: BTreeMap<ServerId, MemberContainer>,
+    members: BTreeMap<ServerId, DockerEnsembleMember>,
     settings: DockerEnsembleBuilder,
     /// The network for the published client ports. Members have no aliases on it.
     client_network: String,
@@ -63,7 +63,7 @@ pub struct DockerEnsemble {
 }
 
 #[derive(Debug)]
-struct MemberContainer {
+struct DockerEnsembleMember {
     container: ContainerAsync<GenericImage>,
     port: u16,
     volume: String,
@@ -111,7 +111,7 @@ impl DockerEnsemble {
 
     /// Returns a connect string that lists all members.
     pub fn connect_string(&self) -> String {
-        self.members.values().map(MemberContainer::address).collect::<Vec<_>>().join(",")
+        self.members.values().map(DockerEnsembleMember::address).collect::<Vec<_>>().join(",")
     }
 
     /// Returns the client address of one member as `host:port`.
@@ -175,7 +175,7 @@ impl DockerEnsemble {
     /// Does not wait until the member serves clients.
     pub async fn replace(&mut self, id: ServerId, image: &MenagerieImage) -> Result {
         self.stop_member(id).await?;
-        let MemberContainer { port, volume, .. } = self.member(id)?;
+        let DockerEnsembleMember { port, volume, .. } = self.member(id)?;
         self.run(id, image, *port, volume.clone()).await
     }
 
@@ -244,7 +244,7 @@ impl DockerEnsemble {
         let container = request.start().await.map_err(|error| {
             format!("cannot start member {id}: {error}; was the image built (`core/packaging/build image`)?")
         })?;
-        self.members.insert(id, MemberContainer { container, port, volume });
+        self.members.insert(id, DockerEnsembleMember { container, port, volume });
         self.attach(id, &self.member_network).await
     }
 
@@ -260,12 +260,12 @@ impl DockerEnsemble {
         self.engine.attach(self.container(id)?.id(), &networks).await
     }
 
-    fn member(&self, id: ServerId) -> Result<&MemberContainer> {
+    fn member(&self, id: ServerId) -> Result<&DockerEnsembleMember> {
         self.members.get(&id).ok_or_else(|| format!("no member {id}; the members are {:?}", self.ids()).into())
     }
 }
 
-impl MemberContainer {
+impl DockerEnsembleMember {
     fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
-use change_log::ChangeLog;
+use change_log::MirrorChangeLog;
 use updater::MirrorUpdater;
 
 pub use events::{CacheEvent, CacheEventStream};
@@ -39,7 +39,7 @@ pub(crate) struct TreeMirror<T> {
 struct MirrorState<T> {
     snapshot: CacheSnapshot<T>,
     /// The recent changes to `snapshot`.
-    changes: ChangeLog,
+    changes: MirrorChangeLog,
     /// The number of completed full reads.
     syncs: u64,
     /// The number of times `is_current` has changed to `false`.
@@ -104,7 +104,7 @@ impl<T> Default for MirrorState<T> {
     fn default() -> Self {
         MirrorState {
             snapshot: CacheSnapshot::default(),
-            changes: ChangeLog::default(),
+            changes: MirrorChangeLog::default(),
             syncs: 0,
             suspensions: 0,
             is_current: false,
@@ -117,7 +117,7 @@ impl<T> MirrorState<T> {
     /// Returns a copy without the change log, in constant time.
     fn without_log(&self) -> Self {
         let (snapshot, fatal_error) = (self.snapshot.clone(), self.fatal_error.clone());
-        MirrorState { snapshot, changes: ChangeLog::default(), fatal_error, ..*self }
+        MirrorState { snapshot, changes: MirrorChangeLog::default(), fatal_error, ..*self }
     }
 }
 

@@ -37,7 +37,7 @@ type ReadResults<T> = Vec<(Arc<str>, Option<CacheEntry<T>>)>;
 
 /// The notifications received from the persistent watch since the last update.
 #[derive(Debug, Default)]
-struct PendingEvents {
+struct PendingMirrorEvents {
     paths: BTreeSet<String>,
     /// Whether events may have been missed, so that everything must be reread.
     resync: bool,
@@ -103,7 +103,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         let mode = if self.scope.is_one_node() { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
         // Set the watch before the first read, so that no later change is missed.
         let mut watch = until_answered(|| client.watch(root, mode)).await?;
-        let mut pending = PendingEvents { resync: true, ..PendingEvents::default() };
+        let mut pending = PendingMirrorEvents { resync: true, ..PendingMirrorEvents::default() };
         loop {
             if pending.ended {
                 // This request fails with the error that ended the session.
@@ -121,15 +121,15 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     }
 
     /// Waits for one watch event, then also collects the events that are already queued.
-    async fn next_changes(&self, watch: &mut PersistentWatch) -> PendingEvents {
-        let mut pending = PendingEvents::default();
+    async fn next_changes(&self, watch: &mut PersistentWatch) -> PendingMirrorEvents {
+        let mut pending = PendingMirrorEvents::default();
         self.record_event(watch.next().await, &mut pending);
         self.drain_events(watch, MAX_BATCH_PATHS, &mut pending);
         pending
     }
 
     /// Collects queued watch events without waiting, until `max_paths` paths are pending.
-    fn drain_events(&self, watch: &mut PersistentWatch, max_paths: usize, pending: &mut PendingEvents) {
+    fn drain_events(&self, watch: &mut PersistentWatch, max_paths: usize, pending: &mut PendingMirrorEvents) {
         while !pending.ended
             && pending.paths.len() < max_paths
             && let Some(event) = watch.next().now_or_never()
@@ -138,7 +138,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         }
     }
 
-    fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingEvents) {
+    fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingMirrorEvents) {
         match event {
             Some(event) if event.kind == EventKind::Resynced => pending.resync = true,
             Some(event) if !event.kind.is_final() => {
@@ -153,11 +153,15 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     ///
     /// If the connection drops during the read, the partial result may be stale and no watch would report that. It is
     /// then discarded, and the return value requests another full read.
-    async fn read_all(&self, client: &Client, watch: &mut PersistentWatch) -> Result<PendingEvents, client::Error> {
+    async fn read_all(
+        &self,
+        client: &Client,
+        watch: &mut PersistentWatch,
+    ) -> Result<PendingMirrorEvents, client::Error> {
         let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
         let listed = CacheSnapshot::default();
-        let mut pending = PendingEvents::default();
+        let mut pending = PendingMirrorEvents::default();
         let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], &listed, &known));
         let found = loop {
             tokio::select! {

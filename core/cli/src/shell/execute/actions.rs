@@ -4,19 +4,23 @@ use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::proto::{ActionResponse, OperatorAction, RateLimit};
 use serde_json::json;
 
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn action(&self, action: &OperatorAction, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn action(
+        &self,
+        action: &OperatorAction,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let Some(ActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
             let message = "this server has no operator actions: connect to a member that runs Menagerie";
-            return Err(ExecuteError::Refused(message.to_owned()));
+            return Err(ShellExecutionError::Refused(message.to_owned()));
         };
         if err != 0 {
             let is_denied = err == ErrorCode::NoAuth.code();
             let hint = if is_denied { "\n  hint: --login and `addauth` add credentials" } else { "" };
-            return Err(ExecuteError::Refused(message + hint));
+            return Err(ShellExecutionError::Refused(message + hint));
         }
         match (*action == OperatorAction::ListRateLimits, self.format.json) {
             (false, false) => writeln!(out, "{message}")?,

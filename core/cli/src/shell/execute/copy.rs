@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
 use super::super::contents::{ContentWalk, WalkItem, ZnodeContents, is_system};
-use super::ExecuteError;
+use super::ShellExecutionError;
 use crate::shell::error::ShellError;
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`.
@@ -20,7 +20,7 @@ const OVERHEAD_BYTES: usize = 32;
 const MAX_SUBTREE_BYTES: usize = 256 << 20;
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
-pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ExecuteError> {
+pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ShellExecutionError> {
     let job = CopyJob { client, from, to, is_move };
     job.check_paths().await?;
     let znodes = job.read().await?;
@@ -43,7 +43,7 @@ enum CopyStep<'a> {
 }
 
 impl CopyJob<'_> {
-    async fn check_paths(&self) -> Result<(), ExecuteError> {
+    async fn check_paths(&self) -> Result<(), ShellExecutionError> {
         let Self { client, from, to, .. } = *self;
         let refusal = if path::ancestors(to).any(|ancestor| ancestor == from) {
             format!("{to} is {from} or lies below it")
@@ -59,7 +59,7 @@ impl CopyJob<'_> {
         Err(self.refused(&refusal))
     }
 
-    async fn read(&self) -> Result<Vec<ZnodeContents>, ExecuteError> {
+    async fn read(&self) -> Result<Vec<ZnodeContents>, ShellExecutionError> {
         let (mut walk, mut znodes, mut bytes) = (ContentWalk::new(self.client, self.from), Vec::new(), 0);
         while let Some(item) = walk.next().await? {
             let znode = match item {
@@ -83,7 +83,7 @@ impl CopyJob<'_> {
         if znodes.is_empty() { Err(self.refused("it was deleted meanwhile")) } else { Ok(znodes) }
     }
 
-    async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ExecuteError> {
+    async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
         let steps: Vec<CopyStep<'_>> =
             znodes.iter().map(CopyStep::Create).chain(znodes.iter().rev().map(CopyStep::Finish)).collect();
         let mut done = 0;
@@ -170,9 +170,9 @@ impl CopyJob<'_> {
         }
     }
 
-    fn failed(&self, error: &Error, batch: &[CopyStep<'_>], progress: &str) -> ExecuteError {
+    fn failed(&self, error: &Error, batch: &[CopyStep<'_>], progress: &str) -> ShellExecutionError {
         if error.may_have_applied() {
-            return ExecuteError::Other(ShellError::no_connection(format_args!(
+            return ShellExecutionError::Other(ShellError::no_connection(format_args!(
                 "{}\n  the last transaction may or may not have been applied; before it, {progress}",
                 error.reason()
             )));
@@ -189,8 +189,12 @@ impl CopyJob<'_> {
         self.refused(&format!("{cause}\n  {progress}"))
     }
 
-    fn refused(&self, reason: &str) -> ExecuteError {
-        ExecuteError::Refused(format!("cannot {} {}: {reason}", if self.is_move { "move" } else { "copy" }, self.from))
+    fn refused(&self, reason: &str) -> ShellExecutionError {
+        ShellExecutionError::Refused(format!(
+            "cannot {} {}: {reason}",
+            if self.is_move { "move" } else { "copy" },
+            self.from
+        ))
     }
 }
 
@@ -216,7 +220,7 @@ mod tests {
         let znodes = job.read().await.ok().unwrap();
         change().await;
         match job.write(&znodes).await {
-            Err(ExecuteError::Refused(message)) => message,
+            Err(ShellExecutionError::Refused(message)) => message,
             _ => String::new(),
         }
     }

@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::path;
 
 use super::super::command::ShellCommand;
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 
 /// Maximum request size of one batch, in bytes. Well below the default `jute.maxbuffer`.
@@ -19,11 +19,11 @@ impl CommandRunner<'_> {
         command: &ShellCommand,
         root: &str,
         batch: usize,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         // The root of a chroot is rejected too, as it is by `delete`.
         if [root, &self.client.complete_path(root)].iter().any(|path| path::UNDELETABLE.contains(path)) {
             let message = format!("{root} cannot be deleted; nothing below it was deleted either");
-            return Err(ExecuteError::Refused(format!(
+            return Err(ShellExecutionError::Refused(format!(
                 "{message}\n  hint: `ls {root}` lists its children; delete them individually"
             )));
         }
@@ -40,7 +40,7 @@ impl CommandRunner<'_> {
             match delete(self.client, paths).await {
                 Ok(count) => deleted += count,
                 Err((path, error)) => {
-                    return Err(ExecuteError::Other(ShellError::from_batch(
+                    return Err(ShellExecutionError::Other(ShellError::from_batch(
                         command,
                         error,
                         path.as_deref().unwrap_or(root),

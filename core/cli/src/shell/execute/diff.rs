@@ -7,12 +7,12 @@ use serde_json::json;
 use super::super::command::DiffArgs;
 use super::super::connect::connect_to;
 use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts).await?),
@@ -25,12 +25,17 @@ impl CommandRunner<'_> {
         }
         match found? {
             0 => Ok(()),
-            1 => Err(ExecuteError::Other(ShellError::refused("1 znode differs"))),
-            many => Err(ExecuteError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
+            1 => Err(ShellExecutionError::Other(ShellError::refused("1 znode differs"))),
+            many => Err(ShellExecutionError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
         }
     }
 
-    async fn compare(&self, diff: &DiffArgs, right: &Client, out: OutputWriter<'_>) -> Result<u64, ExecuteError> {
+    async fn compare(
+        &self,
+        diff: &DiffArgs,
+        right: &Client,
+        out: OutputWriter<'_>,
+    ) -> Result<u64, ShellExecutionError> {
         let mut left = DiffCursor::new(self.client, &diff.left);
         let mut right = DiffCursor::new(right, &diff.right);
         let mut found = 0;
@@ -54,7 +59,7 @@ impl CommandRunner<'_> {
         }
     }
 
-    fn print_difference(&self, difference: &ZnodeDifference, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    fn print_difference(&self, difference: &ZnodeDifference, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let ZnodeDifference { sign, path, details } = difference;
         if self.format.json {
             let sides = match sign {
@@ -94,7 +99,7 @@ impl DiffCursor {
     }
 
     /// Returns the relative path of the next znode without consuming it.
-    async fn peek(&mut self) -> Result<Option<&str>, ExecuteError> {
+    async fn peek(&mut self) -> Result<Option<&str>, ShellExecutionError> {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 WalkItem::Znode(znode) => DiffNode { path: relative_to(&self.root, &znode.path), znode: Some(znode) },

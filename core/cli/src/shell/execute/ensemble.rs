@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
-use super::super::watches::WatchTarget;
-use super::{CommandRunner, ExecuteError};
+use super::super::watches::WatchedChangeKind;
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputFormat, OutputWriter};
 
@@ -23,11 +23,11 @@ impl CommandRunner<'_> {
         watch: bool,
         stat: bool,
         out: OutputWriter<'_>,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         let tree = self.client.whole_tree();
         let (data, node) = if watch {
             let (data, node, watch) = tree.get_data_and_watch(CONFIG_PATH).await?;
-            self.watches.add(CONFIG_PATH, WatchTarget::Data, watch);
+            self.watches.add(CONFIG_PATH, WatchedChangeKind::Data, watch);
             (data, node)
         } else {
             tree.get_data(CONFIG_PATH).await?
@@ -44,7 +44,11 @@ impl CommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(&mut self, args: &ReconfigArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn reconfig(
+        &mut self,
+        args: &ReconfigArgs,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),
@@ -60,7 +64,7 @@ impl CommandRunner<'_> {
     }
 }
 
-fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
@@ -72,14 +76,15 @@ fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Re
     Ok(OutputFormat::json(out, &config)?)
 }
 
-fn parse(text: &str) -> Result<EnsembleConfig, ExecuteError> {
-    text.parse()
-        .map_err(|error| ExecuteError::Refused(format!("cannot parse the ensemble's configuration: expected {error}")))
+fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
+    text.parse().map_err(|error| {
+        ShellExecutionError::Refused(format!("cannot parse the ensemble's configuration: expected {error}"))
+    })
 }
 
 /// Formats the configuration version and the client connect string as `config -c` does in `zkCli.sh`. Both are empty
 /// for a standalone server.
-fn client_config_line(text: &str) -> Result<String, ExecuteError> {
+fn client_config_line(text: &str) -> Result<String, ShellExecutionError> {
     let ensemble = parse(text)?;
     let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
     Ok(format!("{version} {}", client_hosts(&ensemble).join(",")))

@@ -9,7 +9,7 @@ use super::super::command::ExportArgs;
 use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ZnodeRecord};
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputFormat, OutputWriter};
 
@@ -25,7 +25,7 @@ struct ExportTotals {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let mut contents = ContentWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
         let first = contents.next().await?;
@@ -54,13 +54,18 @@ impl CommandRunner<'_> {
         }
         match totals.denied {
             0 => Ok(()),
-            denied => {
-                Err(ExecuteError::Refused(format!("{denied} znode(s) are missing from the export: permission denied")))
-            }
+            denied => Err(ShellExecutionError::Refused(format!(
+                "{denied} znode(s) are missing from the export: permission denied"
+            ))),
         }
     }
 
-    fn print_exported(&self, file: &str, totals: &ExportTotals, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    fn print_exported(
+        &self,
+        file: &str,
+        totals: &ExportTotals,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;
             let totals = json!({ "file": file, "znodes": znodes, "bytes": bytes, "ephemerals": ephemerals,
@@ -90,7 +95,7 @@ async fn write_all(
     first: Option<WalkItem>,
     mut contents: ContentWalk,
     out: &mut (dyn Write + Send),
-) -> Result<ExportTotals, ExecuteError> {
+) -> Result<ExportTotals, ShellExecutionError> {
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
     OutputFormat::json(out, &ExportHeader::new(root))?;
@@ -126,9 +131,9 @@ fn create(name: &str, replace: bool) -> Result<std::fs::File, ShellError> {
     })
 }
 
-fn with_file_name(name: &str, failure: ExecuteError) -> ExecuteError {
+fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionError {
     match failure {
-        ExecuteError::Output(error) => ShellError::usage(format_args!("cannot write {name}: {error}")).into(),
+        ShellExecutionError::Output(error) => ShellError::usage(format_args!("cannot write {name}: {error}")).into(),
         other => other,
     }
 }

@@ -6,7 +6,7 @@ use super::super::contents::{ContentWalk, WalkItem, denied_path};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandRunner, ExecuteError, tree};
+use super::{CommandRunner, ShellExecutionError, tree};
 use crate::shell::output::OutputWriter;
 use crate::text::java_time;
 
@@ -17,7 +17,7 @@ impl CommandRunner<'_> {
         filter: &FindFilter,
         with_stat: bool,
         out: OutputWriter<'_>,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         let denied = if filter.contains.is_some() {
             self.find_in_data(root, filter, with_stat, out).await?
         } else {
@@ -25,7 +25,7 @@ impl CommandRunner<'_> {
         };
         match denied {
             0 => Ok(()),
-            _ => Err(ExecuteError::Refused(format!("{denied} znode(s) were not searched: permission denied"))),
+            _ => Err(ShellExecutionError::Refused(format!("{denied} znode(s) were not searched: permission denied"))),
         }
     }
 
@@ -35,7 +35,7 @@ impl CommandRunner<'_> {
         filter: &FindFilter,
         with_stat: bool,
         out: OutputWriter<'_>,
-    ) -> Result<u64, ExecuteError> {
+    ) -> Result<u64, ShellExecutionError> {
         let mut walk = self.client.walk(root);
         let mut denied = 0;
         while let Some(node) = walk.next().await {
@@ -59,7 +59,7 @@ impl CommandRunner<'_> {
         filter: &FindFilter,
         with_stat: bool,
         out: OutputWriter<'_>,
-    ) -> Result<u64, ExecuteError> {
+    ) -> Result<u64, ShellExecutionError> {
         let mut contents = ContentWalk::new(self.client, root);
         let mut denied = 0;
         while let Some(content) = contents.next().await? {
@@ -79,7 +79,13 @@ impl CommandRunner<'_> {
         filter.matches(path, stat, self.client.session_id(), jiff::Timestamp::now().as_millisecond())
     }
 
-    fn print_found(&self, path: &str, stat: &Stat, with_stat: bool, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    fn print_found(
+        &self,
+        path: &str,
+        stat: &Stat,
+        with_stat: bool,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, with_stat, stat, out);
         }

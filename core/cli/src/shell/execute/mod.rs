@@ -33,7 +33,7 @@ pub(super) struct CommandRunner<'a> {
 }
 
 /// An error inside a command, before it is converted to a user-facing `ShellError`.
-enum ExecuteError {
+enum ShellExecutionError {
     Client(Error),
     /// The command's znode does not exist, although no request failed (`exists` returned `None`).
     Missing,
@@ -43,19 +43,19 @@ enum ExecuteError {
     Other(ShellError),
 }
 
-impl From<Error> for ExecuteError {
+impl From<Error> for ShellExecutionError {
     fn from(error: Error) -> Self {
         Self::Client(error)
     }
 }
 
-impl From<io::Error> for ExecuteError {
+impl From<io::Error> for ShellExecutionError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
 }
 
-impl From<ShellError> for ExecuteError {
+impl From<ShellError> for ShellExecutionError {
     fn from(failure: ShellError) -> Self {
         Self::Other(failure)
     }
@@ -73,7 +73,7 @@ impl CommandRunner<'_> {
                 self.write(command, out).await
             }
             ShellCommand::Delete { path, version } => {
-                self.client.delete(path, *version).await.map_err(ExecuteError::from)
+                self.client.delete(path, *version).await.map_err(ShellExecutionError::from)
             }
             ShellCommand::DeleteAll { path, batch } => self.delete_all(command, path, *batch).await,
             ShellCommand::Copy { from, to } => copy::run(self.client, from, to, false).await,
@@ -93,15 +93,15 @@ impl CommandRunner<'_> {
             _ => self.run_other(command, out).await,
         };
         done.map_err(|error| match error {
-            ExecuteError::Client(error) => ShellError::from_call(command, error),
-            ExecuteError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
-            ExecuteError::Output(error) => error.into(),
-            ExecuteError::Refused(reason) => ShellError::refused(reason),
-            ExecuteError::Other(failure) => failure,
+            ShellExecutionError::Client(error) => ShellError::from_call(command, error),
+            ShellExecutionError::Missing => ShellError::missing(command, self.client.unavailable_reason().as_ref()),
+            ShellExecutionError::Output(error) => error.into(),
+            ShellExecutionError::Refused(reason) => ShellError::refused(reason),
+            ShellExecutionError::Other(failure) => failure,
         })
     }
 
-    async fn run_other(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    async fn run_other(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Sync { path } => {
                 self.client.sync(path).await?;

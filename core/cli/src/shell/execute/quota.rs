@@ -7,11 +7,11 @@ use menagerie_core::wire::{ErrorCode, path};
 
 use super::super::json::{QuotaJson, QuotaValuesJson};
 use super::super::quota::{self, QuotaLimitKind, QuotaLimits, limited_path, quota_path};
-use super::{CommandRunner, ExecuteError, create_if_missing};
+use super::{CommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         let (limits, stats) =
             (tree.get_data(&path::join(&quota_path, LIMITS)), tree.get_data(&path::join(&quota_path, STATS)));
@@ -32,16 +32,16 @@ impl CommandRunner<'_> {
         Ok(writeln!(out, "Output stat for {path} {used}")?)
     }
 
-    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimits) -> Result<(), ExecuteError> {
+    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimits) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         if limited_path(&quota_path).starts_with(ROOT) {
-            return Err(ExecuteError::Refused(format!("cannot set a quota under the path: {ROOT}")));
+            return Err(ShellExecutionError::Refused(format!("cannot set a quota under the path: {ROOT}")));
         }
         if quota_path == ROOT {
-            return Err(ExecuteError::Refused("cannot set a quota on /: it would have no effect".to_owned()));
+            return Err(ShellExecutionError::Refused("cannot set a quota on /: it would have no effect".to_owned()));
         }
         if self.client.exists(path).await?.is_none() {
-            return Err(ExecuteError::Refused(format!("{path} does not exist.")));
+            return Err(ShellExecutionError::Refused(format!("{path} does not exist.")));
         }
         check_not_nested(&tree, &quota_path).await?;
         for ancestor in ancestors_and_self(&quota_path) {
@@ -59,14 +59,14 @@ impl CommandRunner<'_> {
         Ok(())
     }
 
-    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitKind]) -> Result<(), ExecuteError> {
+    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitKind]) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         let limits_path = path::join(&quota_path, LIMITS);
         let missing = |error| refuse_if_no_node(error, format!("Quota does not exist for {path}"));
         if !only.is_empty() {
             let cleared: QuotaLimits = only.iter().map(|limit| (*limit, -1)).collect();
             return match update_limits(&tree, &limits_path, &cleared).await {
-                Err(ExecuteError::Client(error)) => Err(missing(error)),
+                Err(ShellExecutionError::Client(error)) => Err(missing(error)),
                 changed => changed.map(|_| ()),
             };
         }
@@ -88,19 +88,19 @@ impl CommandRunner<'_> {
 }
 
 /// Replaces a `NONODE` error with `message`.
-fn refuse_if_no_node(error: Error, message: String) -> ExecuteError {
-    if error.is_no_node() { ExecuteError::Refused(message) } else { error.into() }
+fn refuse_if_no_node(error: Error, message: String) -> ShellExecutionError {
+    if error.is_no_node() { ShellExecutionError::Refused(message) } else { error.into() }
 }
 
 /// Fails if an ancestor or a descendant already has a quota. Quotas must not nest, because the server enforces only the
 /// nearest one.
-async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), ExecuteError> {
+async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), ShellExecutionError> {
     let path = limited_path(quota_path);
     let mut above = quota_path;
     while above != ROOT {
         above = path::parent(above);
         if tree.exists(&path::join(above, LIMITS)).await?.is_some() {
-            return Err(ExecuteError::Refused(format!(
+            return Err(ShellExecutionError::Refused(format!(
                 "{path} has a parent {} which has a quota",
                 limited_path(above)
             )));
@@ -114,7 +114,7 @@ async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), Execute
         };
         if path::name(&node.path) == LIMITS && path::parent(&node.path) != quota_path {
             let child = limited_path(path::parent(&node.path));
-            return Err(ExecuteError::Refused(format!("{path} has a child {child} which has a quota")));
+            return Err(ShellExecutionError::Refused(format!("{path} has a child {child} which has a quota")));
         }
     }
     Ok(())
@@ -136,7 +136,7 @@ fn was_created<T>(created: Result<T, Error>) -> Result<bool, Error> {
 }
 
 /// Updates existing limits with a versioned write, and retries if another client changes them concurrently.
-async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) -> Result<Quota, ExecuteError> {
+async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) -> Result<Quota, ShellExecutionError> {
     loop {
         let (data, stat) = tree.get_data(limits_path).await?;
         let mut limits = parse(limits_path, &data)?;
@@ -148,9 +148,9 @@ async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) 
     }
 }
 
-fn parse(path: &str, data: &[u8]) -> Result<Quota, ExecuteError> {
+fn parse(path: &str, data: &[u8]) -> Result<Quota, ShellExecutionError> {
     Quota::from_data(Some(data))
-        .map_err(|error| ExecuteError::Refused(format!("cannot parse the quota of {path}: {error}")))
+        .map_err(|error| ShellExecutionError::Refused(format!("cannot parse the quota of {path}: {error}")))
 }
 
 fn warn_if_exceeded(limits: &Quota, used: &Quota) {

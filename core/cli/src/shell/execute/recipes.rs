@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::super::format;
 use super::super::json::DataJson;
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputFormat, OutputWriter};
 use crate::text::{hex, java_time};
 
@@ -41,7 +41,7 @@ struct RecipeEntryJson<'a> {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES, now_ms };
         let findings = match scanner.scan(root).await? {
@@ -49,7 +49,7 @@ impl CommandRunner<'_> {
             None => services(&scanner, root).await?,
         };
         if findings.is_empty() {
-            return Err(ExecuteError::Refused(format!(
+            return Err(ShellExecutionError::Refused(format!(
                 "no recipe recognised at {root}; `tree {root}` shows its contents"
             )));
         }
@@ -70,7 +70,7 @@ impl CommandRunner<'_> {
         finding: &DetectedRecipe,
         addresses: &BTreeMap<i64, String>,
         out: OutputWriter<'_>,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         let DetectedRecipe { path, recipe, entries, more } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
             return Ok(OutputFormat::json(

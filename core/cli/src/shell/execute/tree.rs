@@ -6,7 +6,7 @@ use menagerie_core::wire::{Stat, path};
 use super::super::contents::denied_path;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandRunner, ExecuteError};
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::output::OutputWriter;
 
 impl CommandRunner<'_> {
@@ -16,7 +16,7 @@ impl CommandRunner<'_> {
         depth: Option<usize>,
         with_stat: bool,
         out: OutputWriter<'_>,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
         let mut drawing = TreePrefixBuilder::default();
         let mut denied: u64 = 0;
@@ -53,7 +53,7 @@ impl CommandRunner<'_> {
         }
         match denied {
             0 => Ok(()),
-            _ => Err(ExecuteError::Refused(format!("{denied} znode(s) are not shown: permission denied"))),
+            _ => Err(ShellExecutionError::Refused(format!("{denied} znode(s) are not shown: permission denied"))),
         }
     }
 }

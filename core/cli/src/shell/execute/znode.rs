@@ -8,12 +8,16 @@ use serde_json::json;
 use super::super::command::{DataFormat, ShellCommand};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
-use super::super::watches::WatchTarget;
-use super::{CommandRunner, ExecuteError};
+use super::super::watches::WatchedChangeKind;
+use super::{CommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputFormat, OutputWriter};
 
 impl CommandRunner<'_> {
-    pub(super) async fn read(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn read(
+        &mut self,
+        command: &ShellCommand,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Ls { path, recursive: true, watch, .. } => {
                 if *watch {
@@ -57,7 +61,11 @@ impl CommandRunner<'_> {
     }
 
     /// Runs `getEphemerals`, `getAllChildrenNumber` or `whoami`.
-    pub(super) async fn query(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn query(
+        &mut self,
+        command: &ShellCommand,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::GetEphemerals { prefix } => {
                 let mut paths = self.client.get_ephemerals(prefix).await?;
@@ -99,7 +107,7 @@ impl CommandRunner<'_> {
             return self.client.get_children_with_stat(path).await;
         }
         let (names, stat, watch) = self.client.get_children_and_watch(path).await?;
-        self.watches.add(path, WatchTarget::Children, watch);
+        self.watches.add(path, WatchedChangeKind::Children, watch);
         Ok((names, stat))
     }
 
@@ -108,15 +116,15 @@ impl CommandRunner<'_> {
             return self.client.get_data(path).await;
         }
         let (data, stat, watch) = self.client.get_data_and_watch(path).await?;
-        self.watches.add(path, WatchTarget::Data, watch);
+        self.watches.add(path, WatchedChangeKind::Data, watch);
         Ok((data, stat))
     }
 
     /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
-    async fn stat(&mut self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    async fn stat(&mut self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
-            self.watches.add(path, WatchTarget::Data, watch);
+            self.watches.add(path, WatchedChangeKind::Data, watch);
             stat
         } else {
             self.client.exists(path).await?
@@ -124,7 +132,7 @@ impl CommandRunner<'_> {
         match stat {
             Some(stat) if self.format.json => print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, &stat, out),
             Some(stat) => self.print_stat(true, &stat, out),
-            None => Err(ExecuteError::Missing),
+            None => Err(ShellExecutionError::Missing),
         }
     }
 
@@ -137,7 +145,7 @@ impl CommandRunner<'_> {
         }
     }
 
-    async fn list_all(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    async fn list_all(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             if self.format.json {
@@ -150,7 +158,12 @@ impl CommandRunner<'_> {
     }
 
     /// Prints `stat` if `requested` is set.
-    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) fn print_stat(
+        &self,
+        requested: bool,
+        stat: &Stat,
+        out: OutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         if requested && self.format.for_terminal {
             let now = jiff::Timestamp::now().as_millisecond();
             let table = format::stat_table(stat, self.format.style, now, self.client.session_id());
@@ -168,13 +181,13 @@ pub(super) fn print_json(
     with_stat: bool,
     stat: &Stat,
     out: OutputWriter<'_>,
-) -> Result<(), ExecuteError> {
+) -> Result<(), ShellExecutionError> {
     znode.stat = with_stat.then(|| StatJson::from(stat));
     Ok(OutputFormat::json(out, &znode)?)
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn write(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn write(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Set { path, data, stat, version } => {
                 let node = self.client.set_data(path, data.clone(), *version).await?;
@@ -216,14 +229,14 @@ impl CommandRunner<'_> {
         requested: bool,
         stat: &Stat,
         out: OutputWriter<'_>,
-    ) -> Result<(), ExecuteError> {
+    ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, stat, out);
         }
         self.print_stat(requested, stat, out)
     }
 
-    async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), ExecuteError> {
+    async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             self.client.set_acl(&node.path, acl.to_vec(), version).await?;

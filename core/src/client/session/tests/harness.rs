@@ -330,7 +330,7 @@ impl SessionHarness {
         self.submit(QueuedRequest::new(
             OpCode::Auth,
             false,
-            Some(crate::client::session::request::SpecialRequestKind::Auth),
+            Some(crate::client::session::request::SessionControlRequestKind::Auth),
             &EmptyRecord,
         ))
     }

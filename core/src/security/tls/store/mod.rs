@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 use super::error::TlsError;
-use super::settings::{CertificateStore, StoreLocation};
+use super::settings::{CertificateStore, CertificateStoreSource};
 use crate::wire::Secret;
 
 /// Maximum size of a store file. Far above any real store; it catches a path that points to the wrong file.
@@ -43,8 +43,8 @@ pub(super) enum KeyStoreDecodeError {
 pub(super) fn read(store: &CertificateStore) -> Result<KeyStoreContents, TlsError> {
     let password = password(store)?;
     let bytes = match &store.location {
-        StoreLocation::File(file) => read_file(file)?,
-        StoreLocation::Pem(text) => text.clone(),
+        CertificateStoreSource::File(file) => read_file(file)?,
+        CertificateStoreSource::Pem(text) => text.clone(),
     };
     let failed =
         |origin: String| |reason: KeyStoreDecodeError| TlsError::Content { origin, reason: reason.to_string() };
@@ -79,8 +79,8 @@ pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDe
 /// Returns the paths of all files that a store is read from.
 pub(super) fn files(store: &CertificateStore) -> impl Iterator<Item = &PathBuf> {
     let location = match &store.location {
-        StoreLocation::File(file) => Some(file),
-        StoreLocation::Pem(_) => None,
+        CertificateStoreSource::File(file) => Some(file),
+        CertificateStoreSource::Pem(_) => None,
     };
     location.into_iter().chain(&store.key_file).chain(&store.password_file)
 }

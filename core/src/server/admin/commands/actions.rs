@@ -9,7 +9,7 @@ use super::access;
 use super::output::{AdminError, AdminResult};
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
-use crate::server::context::actions::{self, ActionCaller};
+use crate::server::context::actions::{self, OperatorActionCaller};
 use crate::wire::ErrorCode;
 use crate::wire::proto::OperatorAction;
 
@@ -26,7 +26,7 @@ pub(super) async fn handle(context: &Arc<ServerContext>, request: &HttpRequest, 
     } else {
         context.metrics.auth_failed.add(1);
     }
-    let caller = ActionCaller { ids, ip: request.peer.address.ip(), session: 0 };
+    let caller = OperatorActionCaller { ids, ip: request.peer.address.ip(), session: 0 };
     let message = actions::run(context, caller, action).await.map_err(|error| {
         let status = match error.code {
             ErrorCode::NoAuth => denied,

@@ -22,7 +22,7 @@ use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::LoopEvent;
-use crate::server::{PauseGuard, ServerContext, ZabRole};
+use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
 use crate::wire::{ErrorCode, Zxid};
 
@@ -173,5 +173,5 @@ fn halt(context: &ServerContext, peer: &HttpPeer, zxid: Zxid) {
     // Sending fails only if the event loop has already exited.
     let _ = context.events.send(LoopEvent::Pause(release_rx));
     let _ = context.events.send(LoopEvent::Stop);
-    peer.pause_guard.get_or_init(|| PauseGuard { _release_tx: release_tx });
+    peer.pause_guard.get_or_init(|| EventLoopPauseGuard { _release_tx: release_tx });
 }

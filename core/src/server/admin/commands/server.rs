@@ -11,7 +11,7 @@ use crate::server::admin::replica_query;
 use crate::server::config::directories::disk;
 use crate::server::monitor::four_letter::environment::{self, directory_size};
 use crate::server::monitor::{self, four_letter};
-use crate::server::telemetry::metrics::SizeStats;
+use crate::server::telemetry::metrics::MessageSizeStats;
 use crate::server::{ServerContext, VERSION};
 use crate::storage;
 use crate::wire::Id;
@@ -137,6 +137,6 @@ pub(super) fn server_stats(context: &ServerContext) -> Value {
     fields
 }
 
-fn sizes(sizes: &SizeStats) -> Value {
+fn sizes(sizes: &MessageSizeStats) -> Value {
     json!({ "last_buffer_size": sizes.last(), "min_buffer_size": sizes.min(), "max_buffer_size": sizes.max() })
 }

@@ -18,7 +18,7 @@ use super::access;
 use super::output::{AdminError, blocking, success};
 use super::transfers::{BackupTransferGuard, BackupTransferLock, ScratchDir, failed_at, parameter};
 use crate::server::admin::request::HttpRequest;
-use crate::server::admin::response::{HttpResponse, ResponseBody, response};
+use crate::server::admin::response::{HttpResponse, HttpResponseBody, response};
 use crate::server::config::directories::disk;
 use crate::server::disk::recover::recover_options;
 use crate::server::{ServerContext, ZabRole};
@@ -90,7 +90,7 @@ fn take_snapshot(
     let mut response = if is_streamed {
         let file = File::open(&written.path).map_err(failed_at(&written.path))?;
         drop(scratch);
-        let (chunks, body) = ResponseBody::stream();
+        let (chunks, body) = HttpResponseBody::stream();
         context.tasks.spawn_blocking(move || send(&file, written.bytes, &chunks, guard));
         let mut response = response(StatusCode::OK, "application/octet-stream", body);
         response.headers_mut().insert(CONTENT_LENGTH, written.bytes.into());

@@ -12,7 +12,7 @@ use super::params::{RequestParams, check_path, link};
 use super::write::write;
 use crate::inspect::acl;
 use crate::server::admin::response::HttpResponse;
-use crate::server::context::actions::{self, ActionCaller};
+use crate::server::context::actions::{self, OperatorActionCaller};
 use crate::server::telemetry::audit::{self, AuditRecord};
 use crate::state::auth;
 use crate::wire::jute::Encode;
@@ -33,7 +33,7 @@ pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse
             request.check_writable()?;
             request.check_token()?;
             // `run` checks for the super user, so that a refusal is audited too.
-            let caller = ActionCaller { ids: request.ids.clone(), ip: request.peer.address.ip(), session: 0 };
+            let caller = OperatorActionCaller { ids: request.ids.clone(), ip: request.peer.address.ip(), session: 0 };
             let outcome = actions::run(&request.context, caller, operator_action(request)?).await;
             Ok(pages::action_done(request, &outcome.map_err(ConsoleError::Action)?))
         }

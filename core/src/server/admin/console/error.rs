@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 
-use crate::server::context::actions::ActionError;
+use crate::server::context::actions::OperatorActionError;
 use crate::wire::ErrorCode;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,7 +25,7 @@ pub(super) enum ConsoleError {
     #[error("Only the super user may do this. Log in as the super user.")]
     SuperUserRequired,
     #[error("{0}")]
-    Action(ActionError),
+    Action(OperatorActionError),
     #[error("The user name or the password is wrong.")]
     BadCredentials,
     #[error(
@@ -80,7 +80,7 @@ impl ConsoleError {
             | Self::LoginRequired
             | Self::VerifiedLoginRequired
             | Self::SuperUserRequired
-            | Self::Action(ActionError { code: ErrorCode::NoAuth, .. })
+            | Self::Action(OperatorActionError { code: ErrorCode::NoAuth, .. })
             | Self::BadCredentials
             | Self::InsufficientLogin
             | Self::Unreadable(_)

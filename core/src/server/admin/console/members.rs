@@ -1,7 +1,8 @@
 //! Queries the other members for their activity and their clients, and answers their queries.
 //!
-//! Menagerie members are asked through [`PeerReports`]. ZooKeeper members are asked with four-letter words on their
-//! plaintext client port. All users share the cached results, so these ignore ACLs and each page must filter them.
+//! Menagerie members are asked through [`PeerReportExchange`]. ZooKeeper members are asked with four-letter words on
+//! their plaintext client port. All users share the cached results, so these ignore ACLs and each page must filter
+//! them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
 use crate::server::monitor::{four_letter, report};
-use crate::server::quorum::PeerReports;
+use crate::server::quorum::PeerReportExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
 use crate::wire::{HostPort, Id};
 
@@ -71,7 +72,7 @@ type MemberStatuses = BTreeMap<ServerId, MemberStatus>;
 /// Queries the members and caches their answers. The methods block while they query.
 pub(super) struct MemberQueryCache {
     /// `None` on a standalone server.
-    peers: Option<PeerReports>,
+    peers: Option<PeerReportExchange>,
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionSamples>>>,
@@ -84,7 +85,7 @@ enum MemberAnswer {
 
 impl MemberQueryCache {
     /// Creates the cache, and starts answering the other members. That needs no HTTP port on this member.
-    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerReports>) -> Self {
+    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerReportExchange>) -> Self {
         let (context, runtime) = (Arc::downgrade(context), tokio::runtime::Handle::current());
         let source = move |topic: &str| {
             let build: fn(&ServerContext) -> Vec<u8> = match topic {

@@ -16,7 +16,7 @@ use super::values::{
     words,
 };
 use crate::properties::PropertyEntry;
-use crate::server::config::{AuditFormat, FourLetterWhitelist, ProxyAddresses, PurgeInterval, QuorumConfig};
+use crate::server::config::{AuditFormat, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumConfig};
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::Compression;
 use crate::wire::ensemble::MemberRole;
@@ -300,8 +300,8 @@ fn bind_attempts(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
     if value.long()? < 0 { Ok(QuorumConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
 }
 
-fn proxy_addresses(value: RawConfigValue<'_>) -> Result<ProxyAddresses, InvalidConfigValue> {
-    let mut proxies = ProxyAddresses { local: false, listed: Vec::new() };
+fn proxy_addresses(value: RawConfigValue<'_>) -> Result<KnownProxiesConfig, InvalidConfigValue> {
+    let mut proxies = KnownProxiesConfig { local: false, listed: Vec::new() };
     for word in words(value) {
         match (word.as_str(), word.parse::<IpAddr>()) {
             ("none", _) => {}

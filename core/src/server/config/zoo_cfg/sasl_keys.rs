@@ -8,7 +8,7 @@ use super::values::{ConfigKeySetter, InvalidConfigValue, RawConfigValue, put, wo
 use crate::security::kerberos;
 use crate::security::sasl::{JaasConfig, JaasError, KerberosConfig, SaslUsers};
 use crate::server::config::ConfigError;
-use crate::server::config::sasl::{ParseRuleError, PrincipalMapping, SaslConfig};
+use crate::server::config::sasl::{ParseAuthToLocalError, PrincipalMapping, SaslConfig};
 use crate::wire::Secret;
 
 /// The client SASL keys and their setters, in the format of [`super::keys`]. A trailing `*` matches any suffix.
@@ -27,7 +27,7 @@ pub(super) const SASL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("java.security.krb5.conf", |d, v| put(&mut d.sasl.krb5_conf, v.text().map(|file| Some(PathBuf::from(file))))),
     ("kerberos.removeHostFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_host, v.boolean())),
     ("kerberos.removeRealmFromPrincipal", |d, v| put(&mut d.sasl.principal_mapping.remove_realm, v.boolean())),
-    ("security.auth_to_local", |d, v| put(&mut d.sasl.principal_mapping.rules, v.0.parse().map_err(|bad: ParseRuleError| InvalidConfigValue::new(bad.to_string())))),
+    ("security.auth_to_local", |d, v| put(&mut d.sasl.principal_mapping.rules, v.0.parse().map_err(|bad: ParseAuthToLocalError| InvalidConfigValue::new(bad.to_string())))),
 ];
 
 /// The JAAS section that lists client users, unless `sasl.serverconfig` names another.

@@ -28,19 +28,19 @@ pub(crate) struct RateLimitTable {
     /// The monotonic time of the next reload in milliseconds, and the generation. They share one word, so that a
     /// connection needs a single load to see that nothing has changed.
     state: AtomicU64,
-    schedules: Mutex<RateSchedules>,
+    schedules: Mutex<RateLimitSchedules>,
 }
 
 #[derive(Debug, Default)]
-struct RateSchedules {
+struct RateLimitSchedules {
     /// Changes whenever the limits do. It is 0 until there has been a limit.
     generation: u64,
     limits: Vec<RateLimit>,
-    by_identity: BTreeMap<String, Arc<RateSchedule>>,
+    by_identity: BTreeMap<String, Arc<RateLimitSchedule>>,
 }
 
 #[derive(Debug)]
-struct RateSchedule {
+struct RateLimitSchedule {
     interval_ns: u64,
     /// The monotonic time of the next free slot, in nanoseconds.
     next_ns: AtomicU64,
@@ -66,7 +66,7 @@ impl RateLimitTable {
             for RateLimit { identity, per_second } in &limits {
                 let interval_ns = 1_000 * NANOS_PER_MS / u64::from(per_second.unsigned_abs().max(1));
                 let kept = old.remove(identity).filter(|schedule| schedule.interval_ns == interval_ns);
-                let new = || Arc::new(RateSchedule { interval_ns, next_ns: AtomicU64::new(0) });
+                let new = || Arc::new(RateLimitSchedule { interval_ns, next_ns: AtomicU64::new(0) });
                 schedules.by_identity.insert(identity.clone(), kept.unwrap_or_else(new));
             }
             schedules.limits = limits;
@@ -75,21 +75,21 @@ impl RateLimitTable {
         self.state.store(((now_ms + RELOAD_INTERVAL_MS) << GENERATION_BITS) | schedules.generation, Ordering::Relaxed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, RateSchedules> {
+    fn lock(&self) -> MutexGuard<'_, RateLimitSchedules> {
         self.schedules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionRateLimits {
+pub(crate) struct ConnectionRequestLimits {
     generation: u64,
-    schedules: Vec<Arc<RateSchedule>>,
+    schedules: Vec<Arc<RateLimitSchedule>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionRateLimits {
+impl ConnectionRequestLimits {
     /// Picks up any change of the limits. The caller must not hold the tree's lock.
     pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
         let mut state = table.state.load(Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl ConnectionRateLimits {
     /// Admits one request, or returns the time until its slot in milliseconds. The slot stays reserved meanwhile.
     pub(crate) fn try_admit(&mut self, now_ms: u64) -> Result<(), u64> {
         let earliest_ns = now_ms.saturating_sub(BURST_MS) * NANOS_PER_MS;
-        let reserve = |schedule: &Arc<RateSchedule>| {
+        let reserve = |schedule: &Arc<RateLimitSchedule>| {
             schedule.next_ns.fetch_max(earliest_ns, Ordering::Relaxed);
             schedule.next_ns.fetch_add(schedule.interval_ns, Ordering::Relaxed)
         };
@@ -143,7 +143,7 @@ impl ConnectionRateLimits {
     }
 }
 
-impl Drop for ConnectionRateLimits {
+impl Drop for ConnectionRequestLimits {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -182,8 +182,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimits {
-        let mut limits = ConnectionRateLimits::default();
+    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRequestLimits {
+        let mut limits = ConnectionRequestLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

@@ -28,7 +28,7 @@ pub(crate) struct OperatorActionState {
 
 /// The client that requests an action, as recorded in the audit log.
 #[derive(Debug, Clone)]
-pub(crate) struct ActionCaller {
+pub(crate) struct OperatorActionCaller {
     pub(crate) ids: Vec<Id>,
     pub(crate) ip: IpAddr,
     /// The caller's session id, or 0 for an HTTP request.
@@ -38,16 +38,16 @@ pub(crate) struct ActionCaller {
 /// The reason why an action was refused or failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct ActionError {
+pub(crate) struct OperatorActionError {
     /// `NOAUTH` if the caller is not the super user, and `BADARGUMENTS` if the action cannot apply to its target.
     pub(crate) code: ErrorCode,
     /// The cause and the next step, for the operator.
     pub(crate) message: String,
 }
 
-impl ActionError {
+impl OperatorActionError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        ActionError { code, message: message.into() }
+        OperatorActionError { code, message: message.into() }
     }
 
     fn invalid(message: impl Into<String>) -> Self {
@@ -67,23 +67,23 @@ impl ActionError {
 #[cfg(feature = "admin")]
 pub(crate) async fn run(
     context: &Arc<ServerContext>,
-    caller: ActionCaller,
+    caller: OperatorActionCaller,
     action: OperatorAction,
-) -> Result<String, ActionError> {
-    start(context, caller, action).await.unwrap_or_else(|_| Err(ActionError::stopping()))
+) -> Result<String, OperatorActionError> {
+    start(context, caller, action).await.unwrap_or_else(|_| Err(OperatorActionError::stopping()))
 }
 
 /// Starts `action` in a task of its own, if `caller` is the super user. The receiver gets the result.
 pub(crate) fn start(
     context: &Arc<ServerContext>,
-    caller: ActionCaller,
+    caller: OperatorActionCaller,
     action: OperatorAction,
-) -> oneshot::Receiver<Result<String, ActionError>> {
+) -> oneshot::Receiver<Result<String, OperatorActionError>> {
     let ((done, result), shared) = (oneshot::channel(), Arc::clone(context));
     context.spawn_client(async move {
         let result = if caller.ids.iter().any(|id| id.scheme == "super") {
             let result = shared.stop.run_until_cancelled(Box::pin(perform::perform(&shared, &caller, &action))).await;
-            result.unwrap_or_else(|| Err(ActionError::stopping()))
+            result.unwrap_or_else(|| Err(OperatorActionError::stopping()))
         } else {
             Err(not_authorized(&shared))
         };
@@ -100,7 +100,7 @@ pub(crate) fn rate_limits(context: &ServerContext) -> Vec<crate::wire::proto::Ra
     crate::replica::rate_limits::stored(&context.shared.tree())
 }
 
-fn not_authorized(context: &ServerContext) -> ActionError {
+fn not_authorized(context: &ServerContext) -> OperatorActionError {
     let has_super_user = context.auth.super_digest.is_some()
         || context.config.tls.super_user.is_some()
         || context.config.sasl.as_ref().is_some_and(|sasl| !sasl.super_users.is_empty());
@@ -110,10 +110,15 @@ fn not_authorized(context: &ServerContext) -> ActionError {
         "Only the super user may do this, and this server has none. Set DigestAuthenticationProvider.superDigest, \
          superUser (for SASL) or X509AuthenticationProvider.superUser in zoo.cfg, and restart the server."
     };
-    ActionError::new(ErrorCode::NoAuth, message)
+    OperatorActionError::new(ErrorCode::NoAuth, message)
 }
 
-fn audit(context: &ServerContext, caller: ActionCaller, action: &OperatorAction, result: &Result<String, ActionError>) {
+fn audit(
+    context: &ServerContext,
+    caller: OperatorActionCaller,
+    action: &OperatorAction,
+    result: &Result<String, OperatorActionError>,
+) {
     // A malformed identity is omitted, because it may contain a password.
     let valid = limits::parse_identity;
     let (operation, arguments) = match action {
@@ -128,13 +133,13 @@ fn audit(context: &ServerContext, caller: ActionCaller, action: &OperatorAction,
     };
     let outcome = match result {
         Ok(_) => AuditOutcome::Success,
-        Err(ActionError { code: ErrorCode::OperationTimeout, .. }) => AuditOutcome::Invoked,
+        Err(OperatorActionError { code: ErrorCode::OperationTimeout, .. }) => AuditOutcome::Invoked,
         Err(error) => AuditOutcome::Failure(error.code),
     };
     if result.is_ok() && *action != OperatorAction::ListRateLimits {
         tracing::info!(operation, arguments, remote = %caller.ip, "operator action performed");
     }
-    let ActionCaller { mut ids, ip, session } = caller;
+    let OperatorActionCaller { mut ids, ip, session } = caller;
     if ids.iter().all(|id| id.scheme != "super") {
         // A wrong password yields an ordinary identity with the super user's name, which the log must not show.
         ids.retain(|id| !auth::is_wrong_super_password(&context.auth, std::slice::from_ref(id)));

@@ -8,13 +8,13 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::limits::parse_identity;
-use super::{ActionCaller, ActionError};
+use super::{OperatorActionCaller, OperatorActionError};
 use crate::replica::rate_limits::{LIMITS_PATH, MAX_LIMITS};
 use crate::replica::{ConnId, ReplicaRequest};
 use crate::server::config::directories::disk;
 use crate::server::context::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
-use crate::server::mailbox::{Checkpoint, LoopEvent};
+use crate::server::mailbox::{LogRollRequest, LoopEvent};
 use crate::storage;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{OperatorAction, ReplyHeader};
@@ -31,9 +31,9 @@ const MAX_RATE: u32 = 1_000_000;
 /// Performs an action of the super user.
 pub(super) async fn perform(
     context: &Arc<ServerContext>,
-    caller: &ActionCaller,
+    caller: &OperatorActionCaller,
     action: &OperatorAction,
-) -> Result<String, ActionError> {
+) -> Result<String, OperatorActionError> {
     match action {
         OperatorAction::EndSession { session } => end_session(context, caller, *session).await,
         OperatorAction::MoveLeader { to } => move_leader(context, caller, *to).await,
@@ -49,13 +49,17 @@ pub(super) async fn perform(
     }
 }
 
-async fn end_session(context: &ServerContext, caller: &ActionCaller, session: i64) -> Result<String, ActionError> {
+async fn end_session(
+    context: &ServerContext,
+    caller: &OperatorActionCaller,
+    session: i64,
+) -> Result<String, OperatorActionError> {
     submit(context, caller, &OperatorAction::EndSession { session }).await.map_err(|code| match code {
-        ErrorCode::UnknownSession if context.config.has_local_sessions() => ActionError::invalid(format!(
+        ErrorCode::UnknownSession if context.config.has_local_sessions() => OperatorActionError::invalid(format!(
             "Session 0x{session:x} is not open, or it is a local session of another member: then end it on member {}.",
             session.cast_unsigned() >> 56
         )),
-        ErrorCode::UnknownSession => ActionError::invalid(format!("Session 0x{session:x} is not open.")),
+        ErrorCode::UnknownSession => OperatorActionError::invalid(format!("Session 0x{session:x} is not open.")),
         code => leader_error(code),
     })?;
     let closed = wait_until(|| !context.shared.has_session(session));
@@ -65,11 +69,11 @@ async fn end_session(context: &ServerContext, caller: &ActionCaller, session: i6
 
 async fn move_leader(
     context: &ServerContext,
-    caller: &ActionCaller,
+    caller: &OperatorActionCaller,
     to: Option<ServerId>,
-) -> Result<String, ActionError> {
+) -> Result<String, OperatorActionError> {
     if !context.config.is_distributed() {
-        return Err(ActionError::invalid("This server is standalone, so no other member can lead."));
+        return Err(OperatorActionError::invalid("This server is standalone, so no other member can lead."));
     }
     let mut roles = context.roles.clone();
     let before = *roles.borrow();
@@ -79,7 +83,7 @@ async fn move_leader(
     }
     let members = context.members();
     if let Some(id) = to.filter(|id| !QuorumVerifier::of(&members).may_lead(*id)) {
-        return Err(ActionError::invalid(if members.members.contains_key(&id) {
+        return Err(OperatorActionError::invalid(if members.members.contains_key(&id) {
             format!("Member {id} cannot lead, because it is an observer or has weight 0.")
         } else {
             format!("There is no member {id}. The members are {:?}.", members.members.keys().collect::<Vec<_>>())
@@ -87,7 +91,7 @@ async fn move_leader(
     }
     let refused = |code, of_named: &str, of_any: &str| {
         let cause = to.map_or_else(|| of_any.to_owned(), |id| format!("Member {id} {of_named}"));
-        ActionError::new(code, format!("{cause}. Member {old} is still the leader."))
+        OperatorActionError::new(code, format!("{cause}. Member {old} is still the leader."))
     };
     let answer = submit(context, caller, &OperatorAction::MoveLeader { to }).await;
     match answer {
@@ -114,7 +118,7 @@ async fn move_leader(
         Some(new) => format!("its successor failed, and the election chose member {new}"),
         None => "this member has not found a new leader yet".to_owned(),
     };
-    Err(ActionError::new(ErrorCode::SystemError, format!("Member {old} stepped down, but {outcome}.")))
+    Err(OperatorActionError::new(ErrorCode::SystemError, format!("Member {old} stepped down, but {outcome}.")))
 }
 
 fn leader_in(context: &ServerContext, role: ZabRole) -> Option<ServerId> {
@@ -134,7 +138,7 @@ async fn wait_for_role(
 }
 
 /// Rolls the log and writes a snapshot, as the server does after `snapCount` transactions.
-async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, ActionError> {
+async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, OperatorActionError> {
     let _in_turn = context.actions.snapshot_lock.lock().await;
     // A snapshot in progress may lack the latest writes.
     wait_until(|| !context.snapshotter.is_busy()).await;
@@ -144,14 +148,14 @@ async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, ActionErr
     let wanted = context.shared.tree().last_zxid();
     let (done, started) = mpsc::channel();
     // If the server is stopping, `done` is dropped.
-    let _ = context.events.send(LoopEvent::Checkpoint(Checkpoint { snapshot: true, done }));
+    let _ = context.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot: true, done }));
     wait_until(move || started.try_recv() != Err(mpsc::TryRecvError::Empty)).await;
     wait_until(|| !context.snapshotter.is_busy()).await;
     let directory = context.snapshot_dir.clone();
     let list = move || storage::snapshot_files(disk().as_ref(), &directory).ok()?.pop();
     let Some(file) = context.tasks.spawn_blocking(list).await.ok().flatten().filter(|file| file.zxid >= wanted) else {
         let message = "No snapshot was written. The server's log has the reason, such as too little disk space.";
-        return Err(ActionError::new(ErrorCode::SystemError, message));
+        return Err(OperatorActionError::new(ErrorCode::SystemError, message));
     };
     let id = context.config.server_id.filter(|_| context.config.is_distributed());
     let server = id.map_or_else(|| "This server".to_owned(), |id| format!("Member {id}"));
@@ -161,33 +165,38 @@ async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, ActionErr
 /// Sets the rate limit of `identity`, or removes it if `per_second` is `None`.
 async fn change_limit(
     context: &ServerContext,
-    caller: &ActionCaller,
+    caller: &OperatorActionCaller,
     identity: &str,
     per_second: Option<u32>,
-) -> Result<String, ActionError> {
+) -> Result<String, OperatorActionError> {
     // The message does not repeat the input, which may contain a password.
-    let malformed = || ActionError::invalid("The identity must be digest:USER, sasl:NAME, x509:SUBJECT or ip:ADDRESS.");
+    let malformed =
+        || OperatorActionError::invalid("The identity must be digest:USER, sasl:NAME, x509:SUBJECT or ip:ADDRESS.");
     let identity = parse_identity(identity).ok_or_else(malformed)?;
     let (action, message) = match per_second {
         Some(per_second @ 1..=MAX_RATE) => (
             OperatorAction::SetRateLimit { identity: identity.clone(), per_second },
             format!("{identity} is limited to {per_second} requests per second on each member."),
         ),
-        Some(_) => return Err(ActionError::invalid(format!("The rate must be from 1 to {MAX_RATE} per second."))),
+        Some(_) => {
+            return Err(OperatorActionError::invalid(format!("The rate must be from 1 to {MAX_RATE} per second.")));
+        }
         None => (
             OperatorAction::RemoveRateLimit { identity: identity.clone() },
             format!("{identity} is no longer limited."),
         ),
     };
     submit(context, caller, &action).await.map_err(|code| match code {
-        ErrorCode::NoNode => ActionError::invalid(format!("{identity} has no rate limit.")),
+        ErrorCode::NoNode => OperatorActionError::invalid(format!("{identity} has no rate limit.")),
         ErrorCode::BadArguments => malformed(),
-        ErrorCode::InvalidAcl => {
-            ActionError::new(code, format!("{LIMITS_PATH} has had another ACL than world:anyone:r. Delete it first."))
-        }
-        ErrorCode::QuotaExceeded => {
-            ActionError::new(code, format!("There are {MAX_LIMITS} limits already, or dataSizeLimitInKb is reached."))
-        }
+        ErrorCode::InvalidAcl => OperatorActionError::new(
+            code,
+            format!("{LIMITS_PATH} has had another ACL than world:anyone:r. Delete it first."),
+        ),
+        ErrorCode::QuotaExceeded => OperatorActionError::new(
+            code,
+            format!("There are {MAX_LIMITS} limits already, or dataSizeLimitInKb is reached."),
+        ),
         code => leader_error(code),
     })?;
     context.actions.limits.reload(&context.shared, context.clock.monotonic_ms());
@@ -198,7 +207,11 @@ async fn change_limit(
 ///
 /// # Errors
 /// The leader's error code, or `OPERATIONTIMEOUT` if the outcome is unknown.
-async fn submit(context: &ServerContext, caller: &ActionCaller, action: &OperatorAction) -> Result<(), ErrorCode> {
+async fn submit(
+    context: &ServerContext,
+    caller: &OperatorActionCaller,
+    action: &OperatorAction,
+) -> Result<(), ErrorCode> {
     let mut roles = context.roles.clone();
     roles.mark_unchanged();
     // The replica replies to a connection, so register one that has no socket.
@@ -223,7 +236,7 @@ async fn submit(context: &ServerContext, caller: &ActionCaller, action: &Operato
 }
 
 /// Describes the errors that any action can get from the leader.
-fn leader_error(code: ErrorCode) -> ActionError {
+fn leader_error(code: ErrorCode) -> OperatorActionError {
     let message = match code {
         ErrorCode::ConnectionLoss => "This member has no leader. Try again, or use another member.",
         ErrorCode::OperationTimeout => "The leader changed or did not answer. Check the outcome before you try again.",
@@ -232,9 +245,9 @@ fn leader_error(code: ErrorCode) -> ActionError {
             "The leader runs ZooKeeper, which cannot do this: restart it to elect another leader. If it runs Menagerie \
              with digest.enabled=false, send the action to the leader itself."
         }
-        _ => return ActionError::new(code, format!("The leader refused the action with {}.", code.name())),
+        _ => return OperatorActionError::new(code, format!("The leader refused the action with {}.", code.name())),
     };
-    ActionError::new(code, message)
+    OperatorActionError::new(code, message)
 }
 
 async fn wait_until(mut is_done: impl FnMut() -> bool) {

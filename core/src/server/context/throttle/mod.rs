@@ -7,9 +7,9 @@ mod new_sessions;
 mod read_gate;
 mod requests;
 
-use crate::server::config::{SessionThrottleConfig, ThrottleConfig};
+use crate::server::config::{NewSessionThrottleConfig, ThrottleConfig};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{MemoryBudget, MemoryReservation};
-pub(crate) use new_sessions::{ConnectKind, SessionThrottle};
+pub(crate) use new_sessions::{ConnectKind, NewSessionThrottle};
 pub(crate) use read_gate::ExpensiveReadGate;
 pub(crate) use requests::{ThrottleDecision, WritePermit, WritePermitWaiter, WriteThrottle};

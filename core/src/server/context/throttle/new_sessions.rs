@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::SessionThrottleConfig;
+use super::NewSessionThrottleConfig;
 
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub(crate) enum ConnectKind {
 
 /// A token bucket that rate limits connect requests.
 #[derive(Debug)]
-pub(crate) struct SessionThrottle {
-    config: SessionThrottleConfig,
+pub(crate) struct NewSessionThrottle {
+    config: NewSessionThrottleConfig,
     state: Mutex<TokenBucketState>,
 }
 
@@ -31,12 +31,12 @@ struct TokenBucketState {
     last_adjusted_ms: u64,
 }
 
-impl SessionThrottle {
+impl NewSessionThrottle {
     /// Creates a throttle with a full bucket.
-    pub(crate) fn new(config: SessionThrottleConfig) -> Self {
+    pub(crate) fn new(config: NewSessionThrottleConfig) -> Self {
         let tokens = config.tokens.map_or(0, u64::from);
         let state = TokenBucketState { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
-        SessionThrottle { config, state: Mutex::new(state) }
+        NewSessionThrottle { config, state: Mutex::new(state) }
     }
 
     /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `random` is a random
@@ -110,21 +110,22 @@ mod tests {
     use super::*;
 
     /// Returns how many of `tries` new sessions are admitted at `now_ms`.
-    fn admitted(bucket: &SessionThrottle, tries: usize, now_ms: u64) -> usize {
+    fn admitted(bucket: &NewSessionThrottle, tries: usize, now_ms: u64) -> usize {
         (0..tries).filter(|_| bucket.admit(ConnectKind::Open, now_ms, 0.5)).count()
     }
 
     #[test]
     fn unconfigured_throttle_admits_all_sessions() {
-        let bucket = SessionThrottle::new(SessionThrottleConfig::default());
+        let bucket = NewSessionThrottle::new(NewSessionThrottleConfig::default());
         assert_eq!(admitted(&bucket, 10_000, 0), 10_000);
         assert_eq!((bucket.deficit(), bucket.drop_probability()), (0, 0.0));
     }
 
     #[test]
     fn the_bucket_empties_and_fills() {
-        let config = SessionThrottleConfig { tokens: Some(5), fill_time_ms: 10, fill_count: 2, ..Default::default() };
-        let bucket = SessionThrottle::new(config);
+        let config =
+            NewSessionThrottleConfig { tokens: Some(5), fill_time_ms: 10, fill_count: 2, ..Default::default() };
+        let bucket = NewSessionThrottle::new(config);
         assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (5, 5));
         assert_eq!(admitted(&bucket, 9, 9), 0);
         assert_eq!(admitted(&bucket, 9, 25), 4);
@@ -134,8 +135,8 @@ mod tests {
 
     #[test]
     fn sessions_cost_their_configured_weight() {
-        let config = SessionThrottleConfig { tokens: Some(6), weight_enabled: true, ..Default::default() };
-        let bucket = SessionThrottle::new(config);
+        let config = NewSessionThrottleConfig { tokens: Some(6), weight_enabled: true, ..Default::default() };
+        let bucket = NewSessionThrottle::new(config);
         assert!(bucket.admit(ConnectKind::Open, 0, 0.5) && bucket.admit(ConnectKind::Renew, 0, 0.5));
         assert!(!bucket.admit(ConnectKind::Renew, 0, 0.5), "one token is left");
         assert!(bucket.admit(ConnectKind::OpenLocal, 0, 0.5));
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn drop_probability_rises_while_the_bucket_is_empty() {
-        let config = SessionThrottleConfig {
+        let config = NewSessionThrottleConfig {
             tokens: Some(1),
             fill_time_ms: 1000,
             freeze_time_ms: Some(5),
@@ -151,7 +152,7 @@ mod tests {
             drop_decrease: 0.25,
             ..Default::default()
         };
-        let bucket = SessionThrottle::new(config);
+        let bucket = NewSessionThrottle::new(config);
         assert!(bucket.admit(ConnectKind::Open, 0, 0.0));
         for (now_ms, probability) in [(6, 0.25), (7, 0.25), (12, 0.5), (18, 0.75), (24, 1.0), (30, 1.0)] {
             assert!(!bucket.admit(ConnectKind::Open, now_ms, 0.9));

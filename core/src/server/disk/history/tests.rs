@@ -22,8 +22,11 @@ struct LogHistoryFixture {
 /// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
 fn fixture() -> LogHistoryFixture {
     let directory = tempfile::tempdir().unwrap();
-    let location =
-        LogLocation { snapshot_dir: directory.path().into(), log_dir: directory.path().into(), max_entry_bytes: 4096 };
+    let location = LogHistorySettings {
+        snapshot_dir: directory.path().into(),
+        log_dir: directory.path().into(),
+        max_entry_bytes: 4096,
+    };
     for counters in [3..=900, 901..=1700, 1701..=2500] {
         let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: false, max_entry_bytes: 4096 };
         let mut log = TxnLog::open(disk(), directory.path(), options);

@@ -54,8 +54,8 @@ pub(super) struct ProposalCounts {
 
 /// The recent history of proposals, which decides whether to delay the next ones.
 pub(crate) struct GroupCommit {
-    phase: DelayPhase,
-    window: RateWindow,
+    phase: GroupCommitPhase,
+    window: ProposalRateWindow,
     /// The number of windows until the phase ends.
     windows_left: u32,
     /// The number of consecutive trials that have succeeded, or failed, up to the last index of
@@ -75,7 +75,7 @@ pub(crate) struct GroupCommit {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum DelayPhase {
+enum GroupCommitPhase {
     /// Proposals are not delayed. The last measurement window gives the number of writers, and the baseline write rate
     /// that a trial must exceed.
     Observing,
@@ -87,7 +87,7 @@ enum DelayPhase {
 }
 
 /// The proposals of one measurement window.
-struct RateWindow {
+struct ProposalRateWindow {
     start: Instant,
     writes: usize,
     /// The number of writes that were proposed while others were in flight.
@@ -95,9 +95,9 @@ struct RateWindow {
     peak_pending: usize,
 }
 
-impl RateWindow {
+impl ProposalRateWindow {
     fn starting_at(start: Instant) -> Self {
-        RateWindow { start, writes: 0, overlapping_writes: 0, peak_pending: 0 }
+        ProposalRateWindow { start, writes: 0, overlapping_writes: 0, peak_pending: 0 }
     }
 
     /// Returns true if the writers often wait for each other's fsyncs. `rate` is in writes per second.
@@ -112,8 +112,8 @@ impl RateWindow {
 impl GroupCommit {
     pub(crate) fn new(now: Instant) -> Self {
         GroupCommit {
-            phase: DelayPhase::Observing,
-            window: RateWindow::starting_at(now),
+            phase: GroupCommitPhase::Observing,
+            window: ProposalRateWindow::starting_at(now),
             windows_left: 1,
             successes: 0,
             failures: 0,
@@ -128,7 +128,7 @@ impl GroupCommit {
 
     /// Returns true if [`GroupCommit::hold_until`] may delay the next proposals.
     pub(super) fn is_delaying(&self) -> bool {
-        self.phase != DelayPhase::Observing
+        self.phase != GroupCommitPhase::Observing
     }
 
     /// Returns the time until which to keep the held proposals, or `None` to release them now. Call it after each
@@ -190,30 +190,32 @@ impl GroupCommit {
     }
 
     fn end_window(&mut self, fsync: Duration, now: Instant) {
-        let window = std::mem::replace(&mut self.window, RateWindow::starting_at(now));
+        let window = std::mem::replace(&mut self.window, ProposalRateWindow::starting_at(now));
         self.windows_left -= 1;
         if self.windows_left > 0 {
             return;
         }
         let rate = window.writes as f64 / (now - window.start).as_secs_f64();
         (self.phase, self.windows_left) = match self.phase {
-            DelayPhase::Observing if window.is_worth_a_trial(rate, fsync) => {
+            GroupCommitPhase::Observing if window.is_worth_a_trial(rate, fsync) => {
                 self.predict(window.peak_pending);
                 self.credit = INITIAL_CREDIT;
-                (DelayPhase::Trial { baseline_rate: rate }, 2)
+                (GroupCommitPhase::Trial { baseline_rate: rate }, 2)
             }
-            DelayPhase::Trial { baseline_rate } if rate < MIN_SPEEDUP * baseline_rate => return self.back_off(now),
-            DelayPhase::Trial { .. } => {
+            GroupCommitPhase::Trial { baseline_rate } if rate < MIN_SPEEDUP * baseline_rate => {
+                return self.back_off(now);
+            }
+            GroupCommitPhase::Trial { .. } => {
                 let windows = DELAYING_WINDOWS[self.successes];
                 (self.successes, self.failures) = ((self.successes + 1).min(DELAYING_WINDOWS.len() - 1), 0);
-                (DelayPhase::Delaying, windows)
+                (GroupCommitPhase::Delaying, windows)
             }
-            DelayPhase::Observing | DelayPhase::Delaying => (DelayPhase::Observing, 1),
+            GroupCommitPhase::Observing | GroupCommitPhase::Delaying => (GroupCommitPhase::Observing, 1),
         };
     }
 
     fn back_off(&mut self, now: Instant) {
-        (self.phase, self.window) = (DelayPhase::Observing, RateWindow::starting_at(now));
+        (self.phase, self.window) = (GroupCommitPhase::Observing, ProposalRateWindow::starting_at(now));
         self.windows_left = BACKOFF_WINDOWS[self.failures];
         (self.successes, self.failures) = (0, (self.failures + 1).min(BACKOFF_WINDOWS.len() - 1));
     }

@@ -138,7 +138,7 @@ fn writers_on_a_timer_are_not_delayed() {
 #[test]
 fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
-    let delaying = GroupCommit { phase: DelayPhase::Delaying, batch_size: 8, ..GroupCommit::new(now) };
+    let delaying = GroupCommit { phase: GroupCommitPhase::Delaying, batch_size: 8, ..GroupCommit::new(now) };
     let mut policy = GroupCommit { credit: MAX_CREDIT, ..delaying };
     let lone = ProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
     for _ in 0..MISSES_TO_SHRINK {

@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use super::host::ConnectionContext;
 use super::{ClientConnection, LENGTH_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::server::context::actions::limits::{ConnectionRateLimits, RELOAD_INTERVAL_MS};
-use crate::server::context::actions::{self, ActionCaller, ActionError};
+use crate::server::context::actions::limits::{ConnectionRequestLimits, RELOAD_INTERVAL_MS};
+use crate::server::context::actions::{self, OperatorActionCaller, OperatorActionError};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{ActionResponse, OperatorAction, xid};
 use crate::wire::{ErrorCode, OpCode, Zxid, frame};
@@ -25,7 +25,7 @@ const RECORD_OFFSET: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 /// The state of one connection's gate.
 #[derive(Debug, Default)]
 pub(super) struct RequestGate {
-    limits: ConnectionRateLimits,
+    limits: ConnectionRequestLimits,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
     /// The monotonic time since which that request has been held back, in milliseconds.
@@ -34,14 +34,14 @@ pub(super) struct RequestGate {
     scanned_bytes: usize,
     /// Whether the input contains a `closeSession`. The requests ahead of it are then no longer limited.
     has_close: bool,
-    action: Option<Box<RunningAction>>,
+    action: Option<Box<RunningOperatorAction>>,
 }
 
 /// An [`OperatorAction`] in progress. Its request stays at the front of the input buffer until it is answered.
 #[derive(Debug)]
-struct RunningAction {
-    receiver: oneshot::Receiver<Result<String, ActionError>>,
-    result: Option<Result<String, ActionError>>,
+struct RunningOperatorAction {
+    receiver: oneshot::Receiver<Result<String, OperatorActionError>>,
+    result: Option<Result<String, OperatorActionError>>,
     lists_limits: bool,
 }
 
@@ -69,10 +69,10 @@ impl RequestGate {
     }
 }
 
-impl RunningAction {
+impl RunningOperatorAction {
     async fn finish(&mut self) {
         if self.result.is_none() {
-            self.result = Some((&mut self.receiver).await.unwrap_or_else(|_| Err(ActionError::stopping())));
+            self.result = Some((&mut self.receiver).await.unwrap_or_else(|_| Err(OperatorActionError::stopping())));
         }
     }
 }
@@ -141,16 +141,16 @@ impl ClientConnection {
         let (lists_limits, receiver) = match OperatorAction::from_bytes(&record) {
             Ok(action) => {
                 let (ids, ip, session) = (self.host.ids.to_vec(), self.host.handle.remote.ip(), self.host.session);
-                let caller = ActionCaller { ids, ip, session };
+                let caller = OperatorActionCaller { ids, ip, session };
                 (action == OperatorAction::ListRateLimits, actions::start(&self.host.context, caller, action))
             }
             Err(error) => {
                 let (done, receiver) = oneshot::channel();
-                let _ = done.send(Err(ActionError::new(ErrorCode::MarshallingError, error.to_string())));
+                let _ = done.send(Err(OperatorActionError::new(ErrorCode::MarshallingError, error.to_string())));
                 (false, receiver)
             }
         };
-        self.gate.action = Some(Box::new(RunningAction { receiver, result: None, lists_limits }));
+        self.gate.action = Some(Box::new(RunningOperatorAction { receiver, result: None, lists_limits }));
         false
     }
 
@@ -162,7 +162,9 @@ impl ClientConnection {
         match action.result {
             Some(Ok(_)) if action.lists_limits => response.limits = self.host.context.actions.limits.current(),
             Some(Ok(message)) => response.message = message,
-            Some(Err(ActionError { code, message })) => (response.err, response.message) = (code.code(), message),
+            Some(Err(OperatorActionError { code, message })) => {
+                (response.err, response.message) = (code.code(), message)
+            }
             None => {}
         }
         let xid = self.host.input.split_to(length).split_off(LENGTH_BYTES).get_i32();

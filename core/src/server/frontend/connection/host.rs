@@ -17,7 +17,9 @@ use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, WritePermit, WritePermitWaiter};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
-use crate::server::telemetry::metrics::{ActivityBatch, MetricsBatch, SampledClient, TrackedMessage, TrackedOperation};
+use crate::server::telemetry::metrics::{
+    ActivityBatch, MetricsBatch, SampledClient, TrackedClientMessage, TrackedOperation,
+};
 use crate::state::auth;
 use crate::state::tree::DataTree;
 use crate::wire::jute::BytesPacker;
@@ -147,7 +149,7 @@ impl ConnectionContext {
     fn track(&mut self, op: TrackedOperation, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
-            let message = TrackedMessage { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
+            let message = TrackedClientMessage { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
             let client =
                 || SampledClient { session: self.session, remote: self.handle.remote, ids: Arc::clone(&self.ids) };
             self.activity.record(tracker, &message, client);

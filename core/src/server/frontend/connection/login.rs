@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ClientConnection;
-use crate::security::kerberos::{AcceptStep, GssAcceptor};
+use crate::security::kerberos::{GssAcceptStep, GssAcceptor};
 use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslService};
 use crate::server::config::sasl::{self, SaslConfig};
 use crate::wire::jute::{Decode, Encode};
@@ -115,11 +115,11 @@ impl ClientConnection {
             }
         };
         match checked.await {
-            Ok(AcceptStep::Continue(acceptor, token)) => {
+            Ok(GssAcceptStep::Continue(acceptor, token)) => {
                 self.reply_with_token(xid, Some(token));
                 self.set_sasl_step(SaslStep::AwaitingKerberos(acceptor));
             }
-            Ok(AcceptStep::Authenticated { principal, default_realm }) => {
+            Ok(GssAcceptStep::Authenticated { principal, default_realm }) => {
                 self.complete_login(xid, &principal_mapping.id(&principal, default_realm.as_deref()), None);
             }
             Err(error) => self.handle_bad_credentials(xid, "", &error.to_string()),

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::replica::ConnId;
-use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline, SubmitOutcome};
+use crate::replica::pipeline::{LazyTreeGuard, PipelineSubmitOutcome, RequestPipeline};
 use crate::server::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::socket::ClientSocket;
@@ -29,7 +29,7 @@ use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestGate;
 use host::{ConnectionContext, RequestMetadata};
 use login::SaslLoginState;
-pub(super) use resume::{ResumeCheck, catch_up_for_resume, check_resume};
+pub(super) use resume::{SessionResumeDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
 
 /// Size of the length prefix of a frame.
@@ -284,14 +284,14 @@ impl ClientConnection {
     fn submit(&mut self, view: &mut LazyTreeGuard<'_>, frame: Bytes) {
         let bytes = frame.len();
         match self.pipeline.submit(&mut self.host, view, frame) {
-            SubmitOutcome::Accepted => {}
-            SubmitOutcome::Auth(xid, body) => self.authenticate(xid, &body),
-            SubmitOutcome::Sasl(xid, body) => self.handle_sasl(xid, &body),
-            SubmitOutcome::Unauthenticated(xid) => self.reject_unauthenticated(xid),
-            SubmitOutcome::UnknownOpcode(op) => {
+            PipelineSubmitOutcome::Accepted => {}
+            PipelineSubmitOutcome::Auth(xid, body) => self.authenticate(xid, &body),
+            PipelineSubmitOutcome::Sasl(xid, body) => self.handle_sasl(xid, &body),
+            PipelineSubmitOutcome::Unauthenticated(xid) => self.reject_unauthenticated(xid),
+            PipelineSubmitOutcome::UnknownOpcode(op) => {
                 tracing::warn!(remote = %self.host.handle.remote, op, "unsupported request opcode; closing connection");
             }
-            SubmitOutcome::MissingHeader => {
+            PipelineSubmitOutcome::MissingHeader => {
                 tracing::warn!(remote = %self.host.handle.remote, bytes, "request has no header; closing connection");
             }
         }

@@ -27,7 +27,7 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The next step for a connect request.
-pub(crate) enum ResumeCheck {
+pub(crate) enum SessionResumeDecision {
     /// Pass the request to the replica.
     Proceed,
     /// Send this provisional response, then call [`ClientConnection::establish`] with the request.
@@ -38,7 +38,7 @@ pub(crate) enum ResumeCheck {
 
 /// How a connection's identities relate to the identity of a session.
 #[derive(PartialEq, Eq)]
-enum IdentityMatch {
+enum SessionIdentityMatch {
     Proved,
     /// A later login may still prove the identity.
     Undecided,
@@ -83,11 +83,11 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
 }
 
 /// Decides how to handle the connect request of a client that has the identities `ids` so far.
-pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest, ids: &[Id]) -> ResumeCheck {
+pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest, ids: &[Id]) -> SessionResumeDecision {
     let (session, config) = (request.session_id, &context.config);
     // The replica rejects a wrong password or an ended session, without any effect.
     if session == 0 || !context.shared.has_session(session) {
-        return ResumeCheck::Proceed;
+        return SessionResumeDecision::Proceed;
     }
     if !context.shared.accepts_password(request) {
         // If session protection ends before the replica checks the password, ZooKeeper's password becomes valid. The
@@ -95,26 +95,26 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
         if config.bind_session_identity && SessionIdentity::recorded(&context.shared, session).is_some() {
             request.password = None;
         }
-        return ResumeCheck::Proceed;
+        return SessionResumeDecision::Proceed;
     }
     match match_identity(context, session, ids) {
-        IdentityMatch::Proved => ResumeCheck::Proceed,
-        IdentityMatch::Different => {
+        SessionIdentityMatch::Proved => SessionResumeDecision::Proceed,
+        SessionIdentityMatch::Different => {
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
                 "refusing to resume session: it belongs to another certificate"
             );
-            ResumeCheck::Refuse
+            SessionResumeDecision::Refuse
         }
-        IdentityMatch::Undecided => {
+        SessionIdentityMatch::Undecided => {
             let is_serving = match context.mode() {
                 None | Some("read-only") => false,
                 Some("leader") => config.quorum.leader_serves,
                 Some(_) => true,
             };
             if !is_serving || request.last_zxid_seen > context.shared.tree().last_zxid() {
-                return ResumeCheck::Refuse;
+                return SessionResumeDecision::Refuse;
             }
             let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
                 .map(|ms| i32::try_from(ms).unwrap_or(i32::MAX));
@@ -123,24 +123,28 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
             let response = accept_response(password, session, timeout_ms, request.read_only);
             // The client adopts this password. `ClientConnection::resume` checks that it is still the current one.
             request.password.clone_from(&response.password);
-            ResumeCheck::AwaitLogin(response)
+            SessionResumeDecision::AwaitLogin(response)
         }
     }
 }
 
 /// Compares `ids` with the recorded identity of `session`. Without a record, any required authentication suffices.
-fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> IdentityMatch {
+fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
     let recorded = SessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
-        return if context.auth.has_required_auth(ids) { IdentityMatch::Proved } else { IdentityMatch::Undecided };
+        return if context.auth.has_required_auth(ids) {
+            SessionIdentityMatch::Proved
+        } else {
+            SessionIdentityMatch::Undecided
+        };
     };
     // A certificate cannot be added later. Clients log in once with SASL, but may send several digest credentials.
     if recorded.is_among(ids) {
-        IdentityMatch::Proved
+        SessionIdentityMatch::Proved
     } else if recorded.has_scheme("x509") || (recorded.has_scheme("sasl") && ids.iter().any(|id| id.scheme == "sasl")) {
-        IdentityMatch::Different
+        SessionIdentityMatch::Different
     } else {
-        IdentityMatch::Undecided
+        SessionIdentityMatch::Undecided
     }
 }
 
@@ -199,8 +203,8 @@ impl ClientConnection {
                 self.finish_login_step().await;
             }
             match match_identity(&self.host.context, self.host.session, &self.host.ids) {
-                IdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
-                IdentityMatch::Different => {
+                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
+                SessionIdentityMatch::Different => {
                     self.log_refused_resume();
                     return Err(ClosedBy::Server);
                 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::replica::fairness::{WindowAdmission, WriteWindow};
+use crate::replica::fairness::{WriteWindow, WriteWindowAdmission};
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::throttle::MemoryReservation;
@@ -106,9 +106,9 @@ impl RequestScheduler {
         }
         let admission = self.window.admit(client.context.shared.load(), client.session, cost, client.now_ms);
         self.wait = match admission {
-            WindowAdmission::Now => SchedulerWait::Nothing,
-            WindowAdmission::AfterReply => SchedulerWait::Reply,
-            WindowAdmission::At(end_ms) => {
+            WriteWindowAdmission::Now => SchedulerWait::Nothing,
+            WriteWindowAdmission::AfterReply => SchedulerWait::Reply,
+            WriteWindowAdmission::At(end_ms) => {
                 self.since_ms = received_ms;
                 let end_ms = self.limit_pause(client, end_ms, received_ms);
                 if end_ms > client.now_ms { SchedulerWait::Pause { end_ms } } else { SchedulerWait::Nothing }

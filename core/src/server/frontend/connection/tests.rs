@@ -12,11 +12,11 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::replica::{EventSink, SharedReplicaState};
+use crate::replica::{ClientEventSink, SharedReplicaState};
 use crate::server::ServerConfig;
 use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
-use crate::server::context::throttle::{LargeRequestLimiter, SessionThrottle, WriteThrottle};
+use crate::server::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::telemetry::audit::AuditLog;
 use crate::server::telemetry::clock::UptimeClock;
@@ -29,7 +29,7 @@ use crate::wire::{Acl, OpCode, WatchEventType};
 
 struct NullSink;
 
-impl EventSink for NullSink {
+impl ClientEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
@@ -44,7 +44,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::R
         audit: AuditLog::default(),
         snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), None, Arc::clone(&shared), Arc::default())),
         restored: false.into(),
-        damage: crate::server::context::damage::DamageReporter::new(None).1,
+        damage: crate::server::context::damage::DataLossReporter::new(None).1,
         restart_requested: Arc::default(),
         shared,
         registry: Arc::new(ConnectionRegistry::default()),
@@ -54,7 +54,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::R
         outstanding: Arc::default(),
         write_throttle: WriteThrottle::new(throttle),
         large_requests: Arc::new(LargeRequestLimiter::new(throttle)),
-        new_sessions: SessionThrottle::new(throttle.new_sessions.clone()),
+        new_sessions: NewSessionThrottle::new(throttle.new_sessions.clone()),
         read_only: Arc::default(),
         roles: tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 0 }).1,
         actions: crate::server::context::actions::OperatorActionState::default(),

@@ -65,7 +65,7 @@ fn settings(server_id: ServerId, ensemble: &EnsembleConfig) -> QuorumTransportSe
 #[derive(Default)]
 struct RecordingSnapshotStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
 
-impl SnapshotStore for RecordingSnapshotStore {
+impl ReceivedSnapshotStore for RecordingSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         let mut head = [0; 8];
         image.read_exact(&mut head)?;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::namespaces::NamespaceTable;
-use super::operation::{TrackedOperation, TrackedPath, TrafficClass};
+use super::operation::{ActivitySamplingClass, TrackedOperation, TrackedPath};
 use super::timeline::WriteTimeline;
 use super::values::AtomicCounter;
 use crate::inspect::activity::{ClientDetails, MemberReport};
@@ -17,7 +17,7 @@ use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
 const OPERATIONS: usize = TrackedOperation::ALL.len();
-const CLASSES: usize = TrafficClass::Trigger as usize + 1;
+const CLASSES: usize = ActivitySamplingClass::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
 /// After this many samples of a class, its sampling rate drops by `BURST_SHIFT` bits without waiting for the next
@@ -36,8 +36,8 @@ const MAX_NAME_CHARS: usize = 128;
 /// The server-wide state of tracking. The default is disabled.
 #[derive(Debug, Default)]
 pub(crate) struct ActivityTracker {
-    settings: SamplingSettings,
-    buffer: Mutex<SampleBuffer>,
+    settings: ActivitySamplingSettings,
+    buffer: Mutex<ActivitySampleBuffer>,
     counts: [AtomicCounter; OPERATIONS],
     latencies_ms: [AtomicCounter; OPERATIONS],
     pub(crate) slow_requests: AtomicCounter,
@@ -50,20 +50,20 @@ pub(crate) struct ActivityTracker {
 /// The values that every message reads. They have their own cache line, because the counters change all the time.
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct SamplingSettings {
+struct ActivitySamplingSettings {
     is_enabled: bool,
     /// `u64::MAX` if the slow-request log is off.
     slow_threshold_ms: u64,
     /// For each class, one in `2^shift` small messages is sampled.
     shifts: [AtomicU32; CLASSES],
-    /// The latency of [`SampleBuffer::slowest`], or 0.
+    /// The latency of [`ActivitySampleBuffer::slowest`], or 0.
     slowest_ms: AtomicU64,
 }
 
 /// The samples since the last call to [`ActivityTracker::take_samples`].
 #[derive(Debug, Default)]
-pub(crate) struct SampleBuffer {
-    pub(crate) messages: Vec<MessageSample>,
+pub(crate) struct ActivitySampleBuffer {
+    pub(crate) messages: Vec<ClientMessageSample>,
     pub(crate) triggers: Vec<WatchTriggerSample>,
     pub(crate) slowest: Option<SlowSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
@@ -72,7 +72,7 @@ pub(crate) struct SampleBuffer {
 
 /// A sampled request with its reply, or a sampled watch event.
 #[derive(Debug)]
-pub(crate) struct MessageSample {
+pub(crate) struct ClientMessageSample {
     pub(crate) client: SampledClient,
     pub(crate) op: TrackedOperation,
     pub(crate) path: Option<TrackedPath>,
@@ -94,7 +94,7 @@ pub(crate) struct WatchTriggerSample {
 /// A slow request, with monotonic times in milliseconds.
 #[derive(Debug)]
 pub(crate) struct SlowSample {
-    pub(crate) request: MessageSample,
+    pub(crate) request: ClientMessageSample,
     /// The zxid in the reply.
     pub(crate) zxid: Zxid,
     pub(crate) received_ms: u64,
@@ -127,7 +127,7 @@ impl ActivityTracker {
     pub(crate) fn new(is_enabled: bool, slow_threshold_ms: u32) -> Self {
         let slow_threshold_ms = if slow_threshold_ms == 0 { u64::MAX } else { slow_threshold_ms.into() };
         ActivityTracker {
-            settings: SamplingSettings { is_enabled, slow_threshold_ms, ..SamplingSettings::default() },
+            settings: ActivitySamplingSettings { is_enabled, slow_threshold_ms, ..ActivitySamplingSettings::default() },
             ..ActivityTracker::default()
         }
     }
@@ -152,9 +152,9 @@ impl ActivityTracker {
         if !self.is_enabled() || session == 0 {
             return;
         }
-        if let Some(weight) = self.draw(TrafficClass::Trigger, watchers / 2, fastrand::u32(..)) {
+        if let Some(weight) = self.draw(ActivitySamplingClass::Trigger, watchers / 2, fastrand::u32(..)) {
             let path = TrackedPath::new(path.as_bytes());
-            if let Some(mut buffer) = self.admit(TrafficClass::Trigger) {
+            if let Some(mut buffer) = self.admit(ActivitySamplingClass::Trigger) {
                 buffer.triggers.push(WatchTriggerSample { session, path, weight: weight * watchers as u64 });
             }
         }
@@ -168,7 +168,7 @@ impl ActivityTracker {
     }
 
     /// Takes the buffered samples, and adapts the sampling rates to their number. Call this once per second.
-    pub(crate) fn take_samples(&self) -> SampleBuffer {
+    pub(crate) fn take_samples(&self) -> ActivitySampleBuffer {
         let mut buffer = self.buffer();
         for (shift, (_, unsampled)) in self.settings.shifts.iter().zip(buffer.taken) {
             let period = unsampled.div_ceil(TARGET_SAMPLES).next_power_of_two();
@@ -194,14 +194,14 @@ impl ActivityTracker {
 
     /// Returns the weight of a message if it is sampled. Each significant bit of `size` doubles the chance.
     #[inline]
-    fn draw(&self, class: TrafficClass, size: usize, random: u32) -> Option<u64> {
+    fn draw(&self, class: ActivitySamplingClass, size: usize, random: u32) -> Option<u64> {
         let shift = self.settings.shifts[class as usize].load(Ordering::Relaxed);
         let shift = shift.saturating_sub(usize::BITS - size.leading_zeros());
         (random.trailing_zeros() >= shift).then_some(1_u64 << shift)
     }
 
     /// Counts a sample of `class`, and returns the buffer unless it is full.
-    fn admit(&self, class: TrafficClass) -> Option<MutexGuard<'_, SampleBuffer>> {
+    fn admit(&self, class: ActivitySamplingClass) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
         let mut buffer = self.buffer();
         let shift = &self.settings.shifts[class as usize];
         let current = shift.load(Ordering::Relaxed);
@@ -218,7 +218,13 @@ impl ActivityTracker {
     }
 
     #[cold]
-    fn record_sample(&self, class: TrafficClass, message: &TrackedMessage<'_>, client: SampledClient, weight: u64) {
+    fn record_sample(
+        &self,
+        class: ActivitySamplingClass,
+        message: &TrackedClientMessage<'_>,
+        client: SampledClient,
+        weight: u64,
+    ) {
         let sample = message.sample(client, weight);
         if let Some(mut buffer) = self.admit(class) {
             buffer.messages.push(sample);
@@ -226,8 +232,8 @@ impl ActivityTracker {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &TrackedMessage<'_>, client: SampledClient, latency_ms: u64) {
-        let TrackedMessage { zxid, received_ms, replied_ms, .. } = *message;
+    fn record_slowest(&self, message: &TrackedClientMessage<'_>, client: SampledClient, latency_ms: u64) {
+        let TrackedClientMessage { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
@@ -235,14 +241,14 @@ impl ActivityTracker {
         }
     }
 
-    fn buffer(&self) -> MutexGuard<'_, SampleBuffer> {
+    fn buffer(&self) -> MutexGuard<'_, ActivitySampleBuffer> {
         self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TrackedMessage<'a> {
+pub(crate) struct TrackedClientMessage<'a> {
     pub(crate) op: TrackedOperation,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
@@ -254,9 +260,15 @@ pub(crate) struct TrackedMessage<'a> {
     pub(crate) replied_ms: u64,
 }
 
-impl TrackedMessage<'_> {
-    fn sample(&self, client: SampledClient, weight: u64) -> MessageSample {
-        MessageSample { client, op: self.op, path: self.op.path_in(self.record), bytes: self.bytes as u64, weight }
+impl TrackedClientMessage<'_> {
+    fn sample(&self, client: SampledClient, weight: u64) -> ClientMessageSample {
+        ClientMessageSample {
+            client,
+            op: self.op,
+            path: self.op.path_in(self.record),
+            bytes: self.bytes as u64,
+            weight,
+        }
     }
 }
 
@@ -281,7 +293,7 @@ impl ActivityBatch {
     pub(crate) fn record(
         &mut self,
         tracker: &ActivityTracker,
-        message: &TrackedMessage<'_>,
+        message: &TrackedClientMessage<'_>,
         client: impl Fn() -> SampledClient,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
@@ -326,8 +338,8 @@ mod tests {
         SampledClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: TrackedOperation, bytes: usize, latency_ms: u64) -> TrackedMessage<'static> {
-        TrackedMessage { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
+    fn message(op: TrackedOperation, bytes: usize, latency_ms: u64) -> TrackedClientMessage<'static> {
+        TrackedClientMessage { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
     fn seeded() -> ActivityBatch {
@@ -335,7 +347,7 @@ mod tests {
     }
 
     /// Returns the number of samples of `op`, and their total weight.
-    fn totals(samples: &SampleBuffer, op: TrackedOperation) -> (usize, u64) {
+    fn totals(samples: &ActivitySampleBuffer, op: TrackedOperation) -> (usize, u64) {
         let of_op = || samples.messages.iter().filter(|sample| sample.op == op);
         (of_op().count(), of_op().map(|sample| sample.weight).sum())
     }
@@ -377,7 +389,7 @@ mod tests {
     #[test]
     fn a_new_batch_for_each_message_does_not_bias_the_estimate() {
         let tracker = ActivityTracker::new(true, 0);
-        tracker.settings.shifts[TrafficClass::Read as usize].store(7, Ordering::Relaxed);
+        tracker.settings.shifts[ActivitySamplingClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
             ActivityBatch::default().record(&tracker, &message(TrackedOperation::Exists, 10, 0), client);
         }

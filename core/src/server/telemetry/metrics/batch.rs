@@ -5,12 +5,12 @@ use super::{Histogram, ServerMetrics};
 
 /// A run of equal latency samples, stored as a value and a count.
 #[derive(Debug, Default)]
-struct RepeatedLatency {
+struct LatencySampleRun {
     value: u64,
     times: u64,
 }
 
-impl RepeatedLatency {
+impl LatencySampleRun {
     fn add(&mut self, value: u64, metrics: &ServerMetrics, into: &Histogram) {
         if value != self.value {
             self.flush(metrics, into);
@@ -31,8 +31,8 @@ impl RepeatedLatency {
 /// Metrics for one batch of replies on a connection.
 #[derive(Debug, Default)]
 pub(crate) struct MetricsBatch {
-    reads: RepeatedLatency,
-    updates: RepeatedLatency,
+    reads: LatencySampleRun,
+    updates: LatencySampleRun,
     sent: u64,
     response_bytes: u64,
     /// The last, minimum and maximum reply size.

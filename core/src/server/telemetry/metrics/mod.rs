@@ -13,12 +13,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivityBatch, ActivityTracker, MessageSample, SampleBuffer, SampledClient, SlowSample, TrackedMessage,
+    ActivityBatch, ActivitySampleBuffer, ActivityTracker, ClientMessageSample, SampledClient, SlowSample,
+    TrackedClientMessage,
 };
 pub(crate) use batch::MetricsBatch;
 pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{TrackedOperation, TrackedPath, TrafficClass};
+pub(crate) use operation::{ActivitySamplingClass, TrackedOperation, TrackedPath};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{AtomicCounter, AtomicSummary, BusyTimer, Histogram, SummaryValues, nth_sample};
@@ -64,9 +65,9 @@ pub(crate) struct ServerMetrics {
     /// Client TLS handshakes that failed, and ones that were aborted by the concurrency limit.
     pub(crate) tls_handshakes_failed: AtomicCounter,
     pub(crate) tls_handshakes_exceeded: AtomicCounter,
-    pub(crate) response_sizes: SizeStats,
+    pub(crate) response_sizes: MessageSizeStats,
     /// Sizes of the proposals that this member made as leader.
-    pub(crate) proposal_sizes: SizeStats,
+    pub(crate) proposal_sizes: MessageSizeStats,
     /// Monotonic time at which this member assumed its current role.
     pub(crate) role_since_ms: AtomicU64,
     /// Latency of all requests, from arrival to reply.
@@ -261,19 +262,19 @@ impl WatcherCounts {
 /// The last, minimum and maximum size of a kind of message, in bytes, excluding the length prefix. Each reads as -1
 /// before the first sample.
 #[derive(Debug)]
-pub(crate) struct SizeStats {
+pub(crate) struct MessageSizeStats {
     last: AtomicI64,
     min: AtomicI64,
     max: AtomicI64,
 }
 
-impl Default for SizeStats {
+impl Default for MessageSizeStats {
     fn default() -> Self {
-        SizeStats { last: AtomicI64::new(-1), min: AtomicI64::new(i64::MAX), max: AtomicI64::new(-1) }
+        MessageSizeStats { last: AtomicI64::new(-1), min: AtomicI64::new(i64::MAX), max: AtomicI64::new(-1) }
     }
 }
 
-impl SizeStats {
+impl MessageSizeStats {
     pub(crate) fn add_one(&self, size: u64) {
         self.add(size, size, size);
     }

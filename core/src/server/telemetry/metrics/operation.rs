@@ -14,7 +14,7 @@ const EVENT_PATH_OFFSET: usize = 28;
 
 /// A class of messages with its own sampling rate, so that a flood of one class does not hide the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TrafficClass {
+pub(crate) enum ActivitySamplingClass {
     Read,
     Write,
     /// A watch event sent to one client.
@@ -38,8 +38,8 @@ macro_rules! operations {
             }
 
             /// Returns `None` for the operations that are counted but never sampled.
-            pub(crate) fn class(self) -> Option<TrafficClass> {
-                const CLASSES: &[Option<TrafficClass>] = &[$($class,)*];
+            pub(crate) fn class(self) -> Option<ActivitySamplingClass> {
+                const CLASSES: &[Option<ActivitySamplingClass>] = &[$($class,)*];
                 CLASSES[self as usize]
             }
 
@@ -50,8 +50,8 @@ macro_rules! operations {
     };
 }
 
-const READ: Option<TrafficClass> = Some(TrafficClass::Read);
-const WRITE: Option<TrafficClass> = Some(TrafficClass::Write);
+const READ: Option<ActivitySamplingClass> = Some(ActivitySamplingClass::Read);
+const WRITE: Option<ActivitySamplingClass> = Some(ActivitySamplingClass::Write);
 
 operations! {
     Exists = "exists", READ, Some(0);
@@ -75,7 +75,7 @@ operations! {
     Other = "other", READ, None;
     Ping = "ping", None, None;
     MemberReport = "memberReport", None, None;
-    WatchEvent = WATCH_EVENT_OP, Some(TrafficClass::Event), Some(EVENT_PATH_OFFSET);
+    WatchEvent = WATCH_EVENT_OP, Some(ActivitySamplingClass::Event), Some(EVENT_PATH_OFFSET);
 }
 
 impl From<OpCode> for TrackedOperation {

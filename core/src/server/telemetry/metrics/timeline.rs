@@ -20,26 +20,26 @@ const MAX_MARKS: usize = 8192;
 
 #[derive(Debug, Default)]
 pub(crate) struct WriteTimeline {
-    state: Mutex<TimelineState>,
+    state: Mutex<WriteTimelineState>,
     /// Wall-clock time from the leader's proposal until this member has applied it, in milliseconds.
     pub(crate) propagation_latency: Histogram,
 }
 
 #[derive(Debug, Default)]
-struct TimelineState {
+struct WriteTimelineState {
     /// The role to which the records belong.
     role: Option<ZabRole>,
-    proposed: StageMarks,
-    durable: StageMarks,
-    committed: StageMarks,
+    proposed: WriteStageTimestamps,
+    durable: WriteStageTimestamps,
+    committed: WriteStageTimestamps,
     /// The last transaction of each batch that is not applied yet, with the leader's wall-clock time in its header.
     unapplied: VecDeque<(Zxid, i64)>,
     applied: Zxid,
-    learners: Vec<TrackedLearner>,
+    learners: Vec<LearnerLagTracker>,
 }
 
 #[derive(Debug)]
-struct TrackedLearner {
+struct LearnerLagTracker {
     progress: LearnerProgress,
     ack_latency: Arc<Histogram>,
     /// Whether the current iteration has seen the learner.
@@ -48,15 +48,15 @@ struct TrackedLearner {
 
 /// The monotonic times, in milliseconds, at which one stage reached each zxid.
 #[derive(Debug, Default)]
-struct StageMarks {
+struct WriteStageTimestamps {
     marks: VecDeque<(Zxid, u64)>,
     /// The last zxid whose time is no longer known.
     forgotten: Zxid,
 }
 
-impl StageMarks {
+impl WriteStageTimestamps {
     fn after(zxid: Zxid) -> Self {
-        StageMarks { marks: VecDeque::new(), forgotten: zxid }
+        WriteStageTimestamps { marks: VecDeque::new(), forgotten: zxid }
     }
 
     fn last(&self) -> Zxid {
@@ -102,8 +102,10 @@ impl WriteTimeline {
         let (mut state, log) = (self.lock(), peer.log());
         if state.role != Some(role) || role == ZabRole::Looking {
             // The log may be truncated between roles, and the transactions of a sync can be arbitrarily old.
-            let (proposed, committed) = (StageMarks::after(log.last()), StageMarks::after(log.committed()));
-            *state = TimelineState { role: Some(role), proposed, committed, applied, ..TimelineState::default() };
+            let (proposed, committed) =
+                (WriteStageTimestamps::after(log.last()), WriteStageTimestamps::after(log.committed()));
+            *state =
+                WriteTimelineState { role: Some(role), proposed, committed, applied, ..WriteTimelineState::default() };
         }
         let previous = state.proposed.last();
         if state.proposed.advance(log.last(), ended_ms)
@@ -163,7 +165,7 @@ impl WriteTimeline {
     /// [`LearnerLag::ack_latency`] is left empty.
     pub(crate) fn learners(&self, now_ms: u64) -> Vec<(LearnerLag, Arc<Histogram>)> {
         let state = self.lock();
-        let describe = |TrackedLearner { progress, ack_latency, .. }: &TrackedLearner| {
+        let describe = |LearnerLagTracker { progress, ack_latency, .. }: &LearnerLagTracker| {
             let LearnerProgress { id, is_observer, is_synced, acked, .. } = *progress;
             let due = if is_observer { &state.committed } else { &state.proposed };
             let mut lag = LearnerLag { id, is_observer, is_synced, ..LearnerLag::default() };
@@ -180,18 +182,18 @@ impl WriteTimeline {
         self.lock().learners.iter().for_each(|learner| learner.ack_latency.reset());
     }
 
-    fn lock(&self) -> MutexGuard<'_, TimelineState> {
+    fn lock(&self) -> MutexGuard<'_, WriteTimelineState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl TimelineState {
+impl WriteTimelineState {
     fn record_learners(&mut self, learners: impl Iterator<Item = LearnerProgress>, now_ms: u64) {
         for mut progress in learners {
             let index = self.index_of(progress.id).unwrap_or_else(|index| {
                 let progress = LearnerProgress { is_synced: false, ..progress };
                 self.learners
-                    .insert(index, TrackedLearner { progress, ack_latency: Arc::default(), is_connected: true });
+                    .insert(index, LearnerLagTracker { progress, ack_latency: Arc::default(), is_connected: true });
                 index
             });
             let learner = &mut self.learners[index];
@@ -249,7 +251,7 @@ mod tests {
 
     #[test]
     fn marks_are_bounded_and_forgotten_times_are_not_guessed() {
-        let mut marks = StageMarks::default();
+        let mut marks = WriteStageTimestamps::default();
         for zxid in 1..=100_000 {
             marks.advance(Zxid(zxid), zxid as u64 / 10);
         }
@@ -269,7 +271,8 @@ mod tests {
         };
         {
             let mut state = timeline.lock();
-            (state.proposed, state.committed) = (StageMarks::after(Zxid(9)), StageMarks::after(Zxid(9)));
+            (state.proposed, state.committed) =
+                (WriteStageTimestamps::after(Zxid(9)), WriteStageTimestamps::after(Zxid(9)));
             state.record_learners([follower(3, 0), follower(2, 0)].into_iter(), 50);
         }
         assert_eq!(lags(60), [(2, 0, 0, 0), (3, 0, 0, 0)], "a learner that has just synced is not behind");

@@ -13,7 +13,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use slab::Slab;
 
-use super::acl_table::AclKey;
+use super::acl_table::AclTableIndex;
 use super::effect::{self, LocatedNode, NewNode, OpEffect, ZnodeStore, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
@@ -55,7 +55,7 @@ struct ChangedNode {
 
 /// The pending state of one path.
 #[derive(Debug)]
-struct OverlayEntry {
+struct PendingTreeEntry {
     path: Box<str>,
     /// The hash of `path`.
     hash: u64,
@@ -76,7 +76,7 @@ struct UndoRecord {
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
 #[derive(Debug)]
 pub struct PendingTree {
-    entries: Slab<OverlayEntry>,
+    entries: Slab<PendingTreeEntry>,
     index: HashTable<usize>,
     hasher: FixedState,
     /// Entry keys in zxid order. A key appears once for each proposal that changes it.
@@ -190,7 +190,7 @@ impl PendingTree {
 
     /// Records the effect of a validated transaction. For a multi, call this once for each operation.
     pub fn stage(&mut self, tree: &DataTree, header: &TxnHeader, txn: &Txn) {
-        let mut writer = OverlayWriter { pending: self, tree, zxid: header.zxid };
+        let mut writer = PendingTreeWriter { pending: self, tree, zxid: header.zxid };
         // Errors can be ignored, because validation has already rejected invalid transactions.
         if let Ok(OpEffect::Deleted(at)) = effect::execute(&mut writer, header, txn) {
             writer.remove(at);
@@ -202,7 +202,7 @@ impl PendingTree {
         let unchanged = self.unchanged_ephemerals(tree, session);
         let mut paths: Vec<String> = unchanged.chain(self.changed_ephemerals(session).map(str::to_owned)).collect();
         paths.sort_unstable();
-        let mut writer = OverlayWriter { pending: self, tree, zxid };
+        let mut writer = PendingTreeWriter { pending: self, tree, zxid };
         for path in &paths {
             if let Ok(at) = effect::delete(&mut writer, zxid, path) {
                 writer.remove(at);
@@ -244,7 +244,7 @@ impl PendingTree {
     /// Adds an empty entry for a path that has none, and returns its key.
     fn add(&mut self, path: &str, zxid: Zxid) -> usize {
         let hash = self.hasher.hash_one(path);
-        let key = self.entries.insert(OverlayEntry { path: path.into(), hash, zxid, node: None });
+        let key = self.entries.insert(PendingTreeEntry { path: path.into(), hash, zxid, node: None });
         self.index.insert_unique(hash, key, |key| self.entries.get(*key).map_or(0, |entry| entry.hash));
         self.undo.push(UndoRecord { key, entry: None });
         self.by_zxid.push_back((zxid, key));
@@ -288,7 +288,7 @@ impl PendingTree {
 }
 
 /// A `ZnodeStore` that records one proposal's changes in the overlay.
-struct OverlayWriter<'a> {
+struct PendingTreeWriter<'a> {
     pending: &'a mut PendingTree,
     tree: &'a DataTree,
     zxid: Zxid,
@@ -303,7 +303,7 @@ enum NodeHandle {
     Applied(u32),
 }
 
-impl OverlayWriter<'_> {
+impl PendingTreeWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
     fn entry_for_update(&mut self, at: LocatedNode<'_, NodeHandle>) -> Option<usize> {
@@ -360,14 +360,14 @@ impl OverlayWriter<'_> {
     /// Updates a parent's child count. The count is not part of the digest.
     fn count_children(&mut self, parent: LocatedNode<'_, NodeHandle>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
-            && let Some(OverlayEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
+            && let Some(PendingTreeEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
             parent.state.children = count(parent.state.children);
         }
     }
 }
 
-impl ZnodeStore for OverlayWriter<'_> {
+impl ZnodeStore for PendingTreeWriter<'_> {
     type NodeHandle = NodeHandle;
 
     fn find(&self, path: &str) -> Option<NodeHandle> {
@@ -390,7 +390,7 @@ impl ZnodeStore for OverlayWriter<'_> {
         };
         let body_crc = digest::body_crc(path, data);
         let digest = digest::with_stat(path, body_crc, &stat);
-        let open = self.tree.acls.get(AclKey::OPEN);
+        let open = self.tree.acls.get(AclTableIndex::OPEN);
         let acl = if **open == *acl { Arc::clone(open) } else { acl.into() };
         let state = PendingNode { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
         self.resize(0, path.len() + state.data_length);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::{OverlayWriter, PendingTree};
+use super::{PendingTree, PendingTreeWriter};
 use crate::state::tree::quota::nearest_subject;
 use crate::state::tree::{DataTree, QuotaStatus};
 use crate::wire::Zxid;
@@ -125,7 +125,7 @@ impl PendingTree {
 }
 
 /// The `count_*` methods must be called after the overlay has been changed.
-impl OverlayWriter<'_> {
+impl PendingTreeWriter<'_> {
     pub(super) fn count_created(&mut self, path: &str, data: Option<&[u8]>) {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use attacks::ATTACKS;
 use clap::builder::PossibleValuesParser;
 
-use super::{StressReport, StressTarget};
+use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::ProcessEnsemble;
 use crate::harness::process;
@@ -40,7 +40,7 @@ pub struct MemoryStressOptions {
 ///
 /// # Errors
 /// Fails if the ensemble is unusable.
-pub fn run(target: &StressTarget, options: &MemoryStressOptions) -> TestResult<StressReport> {
+pub fn run(target: &StressedServerSoftware, options: &MemoryStressOptions) -> TestResult<StressReport> {
     // The attacker connects from loopback, but stands for a remote client.
     let mut ensemble = target.builder()?.set("maxClientCnxns", "60").set("proxyAddresses", "none").start()?;
     let follower = ensemble.follower()?;

@@ -9,7 +9,7 @@ use menagerie_core::wire::{ErrorCode, Stat};
 
 use super::super::super::progress::show_totals;
 use super::super::super::record::ZnodeRecord;
-use super::{ExecuteError, ImportJob};
+use super::{ImportJob, ShellExecutionError};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -31,7 +31,7 @@ enum ImportRequest {
 }
 
 impl ImportJob<'_> {
-    pub(super) async fn create_all(&mut self) -> Result<(), ExecuteError> {
+    pub(super) async fn create_all(&mut self) -> Result<(), ShellExecutionError> {
         if !self.options.ephemerals {
             self.totals.skipped = self.file.ephemerals;
         }
@@ -72,7 +72,10 @@ impl ImportJob<'_> {
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
-    async fn complete_oldest(&mut self, inflight: &mut VecDeque<PendingZnodeImport>) -> Result<usize, ExecuteError> {
+    async fn complete_oldest(
+        &mut self,
+        inflight: &mut VecDeque<PendingZnodeImport>,
+    ) -> Result<usize, ShellExecutionError> {
         let Some(PendingZnodeImport { path, data, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
@@ -102,7 +105,13 @@ impl ImportJob<'_> {
     }
 
     /// Compares an existing znode's data with the export. A difference is a conflict unless `-o` overwrites it.
-    async fn compare(&mut self, path: &str, data: Vec<u8>, existing: &Bytes, stat: &Stat) -> Result<(), ExecuteError> {
+    async fn compare(
+        &mut self,
+        path: &str,
+        data: Vec<u8>,
+        existing: &Bytes,
+        stat: &Stat,
+    ) -> Result<(), ShellExecutionError> {
         if *existing == data {
             self.totals.unchanged += 1;
             return Ok(());

@@ -7,7 +7,7 @@ use menagerie_core::wire::{Acl, Stat};
 
 use super::super::super::record::{ZnodeRecord, counter};
 use super::super::diff::is_same_acl;
-use super::{ExecuteError, ImportJob, scratch_child};
+use super::{ImportJob, ShellExecutionError, scratch_child};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -24,7 +24,7 @@ struct PendingAclRead {
 }
 
 impl ImportJob<'_> {
-    pub(super) async fn finish_all(&mut self) -> Result<(), ExecuteError> {
+    pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
         let mut reader = self.file.open()?;
         let mut inflight: VecDeque<PendingAclRead> = VecDeque::new();
         while let Some((record, path)) = self.next_record(&mut reader)? {
@@ -40,7 +40,7 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), ExecuteError> {
+    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), ShellExecutionError> {
         let Some(PendingAclRead { record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::super::command::ImportArgs;
 use super::super::progress::amount;
 use super::super::record::{ZnodeKind, ZnodeRecord};
-use super::{CommandRunner, ExecuteError, create_if_missing};
+use super::{CommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputFormat, OutputWriter};
 use file::{ExportReader, ValidatedExportFile};
 
@@ -45,7 +45,7 @@ struct ImportTotals {
 }
 
 impl CommandRunner<'_> {
-    pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let file = ValidatedExportFile::check(&import.file)?;
         let mut job = ImportJob {
             client: self.client,
@@ -56,7 +56,7 @@ impl CommandRunner<'_> {
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
-            Err(ExecuteError::Client(error)) => {
+            Err(ShellExecutionError::Client(error)) => {
                 self.print_imported(&job, out)?;
                 note!("import interrupted; run it again to resume");
                 return Err(error.into());
@@ -65,11 +65,11 @@ impl CommandRunner<'_> {
         }
         match job.totals.conflicts + job.totals.failed {
             0 => Ok(()),
-            mismatched => Err(ExecuteError::Refused(format!("{mismatched} znode(s) do not match the export"))),
+            mismatched => Err(ShellExecutionError::Refused(format!("{mismatched} znode(s) do not match the export"))),
         }
     }
 
-    fn print_imported(&self, job: &ImportJob<'_>, out: OutputWriter<'_>) -> Result<(), ExecuteError> {
+    fn print_imported(&self, job: &ImportJob<'_>, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
         if self.format.json {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
@@ -95,7 +95,7 @@ impl CommandRunner<'_> {
 }
 
 impl ImportJob<'_> {
-    async fn run(&mut self) -> Result<(), ExecuteError> {
+    async fn run(&mut self) -> Result<(), ShellExecutionError> {
         if !self.options.parents {
             self.check_parent_exists().await?;
         }
@@ -111,18 +111,18 @@ impl ImportJob<'_> {
         self.finish_all().await
     }
 
-    async fn check_parent_exists(&self) -> Result<(), ExecuteError> {
+    async fn check_parent_exists(&self) -> Result<(), ShellExecutionError> {
         let root = self.target(&self.file.root);
         let parent = path::parent(&root);
         match self.client.exists(parent).await? {
             Some(_) => Ok(()),
-            None => Err(ExecuteError::Refused(format!(
+            None => Err(ShellExecutionError::Refused(format!(
                 "{parent} does not exist; use -p to create the missing parents of {root}"
             ))),
         }
     }
 
-    async fn create_parents(&self) -> Result<(), ExecuteError> {
+    async fn create_parents(&self) -> Result<(), ShellExecutionError> {
         let root = self.target(&self.file.root);
         let ends: Vec<_> = root.match_indices('/').map(|(at, _)| at).skip(1).collect();
         for end in ends {
@@ -132,7 +132,7 @@ impl ImportJob<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, ExecuteError> {
+    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, ShellExecutionError> {
         while let Some(record) = reader.next_znode()? {
             if record.kind != ZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);
@@ -155,7 +155,7 @@ impl ImportJob<'_> {
 
     /// Records that one znode could not be imported. Connection and session errors are returned, which aborts the
     /// import.
-    fn record_failure(&mut self, error: Error) -> Result<(), ExecuteError> {
+    fn record_failure(&mut self, error: Error) -> Result<(), ShellExecutionError> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
@@ -177,7 +177,7 @@ impl ImportJob<'_> {
 
 /// Returns a temporary ACL that grants access only to this session's IP address, because no ACL scheme identifies a
 /// session. Returns `None` if the server does not report the address.
-async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, ExecuteError> {
+async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, ShellExecutionError> {
     match client.who_am_i().await {
         Ok(identities) => {
             let address = identities.into_iter().find(|identity| identity.auth_scheme == "ip");

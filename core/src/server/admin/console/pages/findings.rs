@@ -5,7 +5,9 @@ use maud::{Markup, html};
 use super::components::badge;
 use super::members::MemberView;
 use super::operator::button;
-use crate::inspect::diagnosis::{Finding, FindingKind, MemberObservation, MemberState, diagnose};
+use crate::inspect::diagnosis::{
+    DiagnosticFinding, DiagnosticFindingKind, MemberObservation, MemberQueryOutcome, diagnose,
+};
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatus;
 use crate::server::admin::console::params::link;
@@ -39,19 +41,24 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
 fn observation(member: &MemberView, reports_damage: bool) -> Option<MemberObservation<'_>> {
     let state = match &member.status {
         MemberStatus::Report(report) => {
-            return Some(MemberObservation { id: report.id, state: MemberState::Reported(report), reports_damage });
+            return Some(MemberObservation {
+                id: report.id,
+                state: MemberQueryOutcome::Reported(report),
+                reports_damage,
+            });
         }
-        MemberStatus::Srvr(_) if member.mode().is_some_and(|mode| mode != "read-only") => MemberState::Serving,
-        MemberStatus::Srvr(_) => MemberState::NotServing,
-        MemberStatus::NoAnswer(reason) => MemberState::Unreachable(reason),
+        MemberStatus::Srvr(_) if member.mode().is_some_and(|mode| mode != "read-only") => MemberQueryOutcome::Serving,
+        MemberStatus::Srvr(_) => MemberQueryOutcome::NotServing,
+        MemberStatus::NoAnswer(reason) => MemberQueryOutcome::Unreachable(reason),
         MemberStatus::NotAsked => return None,
     };
     Some(MemberObservation { id: Some(member.id), state, reports_damage })
 }
 
 /// Renders a link to the znode of a finding, and the action that remedies it.
-fn buttons(request: &ConsoleRequest, finding: &Finding) -> Markup {
-    let (client, is_lock) = (finding.client.clone().unwrap_or_default(), finding.kind == FindingKind::StuckLock);
+fn buttons(request: &ConsoleRequest, finding: &DiagnosticFinding) -> Markup {
+    let (client, is_lock) =
+        (finding.client.clone().unwrap_or_default(), finding.kind == DiagnosticFindingKind::StuckLock);
     html! {
         @if let Some(path) = &finding.path {
             a.button href=(link(if is_lock { "recipe" } else { "tree" }, &[("path", path)])) { "Open" }

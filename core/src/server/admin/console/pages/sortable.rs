@@ -9,26 +9,26 @@ use crate::server::admin::console::context::ConsoleRequest;
 type RowFn<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
 
 /// Returns a row's sort key in one column. Numbers sort descending at first, and text ascending.
-enum SortKey<'a, T> {
+enum ColumnSortKey<'a, T> {
     Number(RowFn<'a, T, Option<f64>>),
     Text(RowFn<'a, T, String>),
 }
 
-pub(super) struct Column<'a, T> {
+pub(super) struct SortableColumn<'a, T> {
     name: &'static str,
-    key: Option<SortKey<'a, T>>,
+    key: Option<ColumnSortKey<'a, T>>,
     cell: RowFn<'a, T, Markup>,
 }
 
-impl<'a, T: 'a> Column<'a, T> {
+impl<'a, T: 'a> SortableColumn<'a, T> {
     /// Returns a column that cannot be sorted.
     pub(super) fn plain(name: &'static str, cell: impl Fn(&T) -> Markup + 'a) -> Self {
-        Column { name, key: None, cell: Box::new(cell) }
+        SortableColumn { name, key: None, cell: Box::new(cell) }
     }
 
     /// Returns a column that is sorted by the text `key`.
     pub(super) fn text(name: &'static str, key: impl Fn(&T) -> String + 'a, cell: impl Fn(&T) -> Markup + 'a) -> Self {
-        Column { name, key: Some(SortKey::Text(Box::new(key))), cell: Box::new(cell) }
+        SortableColumn { name, key: Some(ColumnSortKey::Text(Box::new(key))), cell: Box::new(cell) }
     }
 
     /// Returns a right-aligned column of numbers. A row without a value has an empty cell, and counts as the smallest.
@@ -38,11 +38,11 @@ impl<'a, T: 'a> Column<'a, T> {
         format: impl Fn(f64) -> String + 'a,
     ) -> Self {
         let cell = move |row: &T| value(row).map(&format).unwrap_or_default().render();
-        Column { name, key: Some(SortKey::Number(Box::new(value))), cell: Box::new(cell) }
+        SortableColumn { name, key: Some(ColumnSortKey::Number(Box::new(value))), cell: Box::new(cell) }
     }
 
     fn is_number(&self) -> bool {
-        matches!(self.key, Some(SortKey::Number(_)))
+        matches!(self.key, Some(ColumnSortKey::Number(_)))
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) struct SortableTable<'a, T> {
     pub(super) id: &'static str,
     /// The name of the column that sorts the table by default.
     pub(super) default: &'static str,
-    pub(super) columns: Vec<Column<'a, T>>,
+    pub(super) columns: Vec<SortableColumn<'a, T>>,
 }
 
 impl<T> SortableTable<'_, T> {
@@ -60,10 +60,10 @@ impl<T> SortableTable<'_, T> {
         let (name, is_reversed) = self.order(request);
         let directed = |order: Ordering| if is_reversed { order.reverse() } else { order };
         match self.columns.iter().find(|column| column.name == name).and_then(|column| column.key.as_ref()) {
-            Some(SortKey::Number(key)) => {
+            Some(ColumnSortKey::Number(key)) => {
                 sort_by_keys(rows, |row| key(row).unwrap_or(-1.0), |left, right| directed(right.total_cmp(left)));
             }
-            Some(SortKey::Text(key)) => sort_by_keys(rows, key, |left, right| directed(left.cmp(right))),
+            Some(ColumnSortKey::Text(key)) => sort_by_keys(rows, key, |left, right| directed(left.cmp(right))),
             None => {}
         }
     }
@@ -84,7 +84,7 @@ impl<T> SortableTable<'_, T> {
         }
     }
 
-    fn heading(&self, request: &ConsoleRequest, column: &Column<'_, T>) -> Markup {
+    fn heading(&self, request: &ConsoleRequest, column: &SortableColumn<'_, T>) -> Markup {
         let (name, is_reversed) = self.order(request);
         let is_chosen = name == column.name;
         let direction = if column.is_number() == is_reversed { "ascending" } else { "descending" };

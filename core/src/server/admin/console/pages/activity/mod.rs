@@ -7,11 +7,11 @@ use maud::{Markup, html};
 
 use super::components::{decimal, number, size};
 use super::members::{self, MemberView};
-use super::sortable::{Column, SortableTable};
+use super::sortable::{SortableColumn, SortableTable};
 use super::{findings, operator};
 use crate::inspect::activity::{LoadHistoryPoint, MemberReport};
 use crate::server::admin::console::context::ConsoleRequest;
-use chart::{Series, chart, swatch};
+use chart::{ChartSeries, chart, swatch};
 
 pub(super) fn page(request: &ConsoleRequest) -> Markup {
     let members = members::all(request);
@@ -42,20 +42,24 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
 fn load(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
     let fsync_ms = |report: &MemberReport| Some(report.load.fsync.p99_ms.max(report.disk.fsync_in_progress_ms as f64));
     let columns = vec![
-        Column::text(
+        SortableColumn::text(
             "Member",
             |member: &&MemberView| format!("{:020}", member.id),
             |member: &&MemberView| html! { span.time { (swatch(member.position)) (member.name()) } },
         ),
-        Column::plain("Role", |member: &&MemberView| member.role()),
+        SortableColumn::plain("Role", |member: &&MemberView| member.role()),
         measure("Reads/s", |report| Some(report.load.reads_per_s), decimal),
         measure("Writes/s", |report| Some(report.load.writes_per_s), decimal),
         measure("Events/s", |report| Some(report.load.watch_events_per_s), decimal),
         measure("Read p99", |report| Some(report.load.read_latency.p99_ms), milliseconds),
         measure("Write p99", |report| Some(report.load.write_latency.p99_ms), milliseconds),
         measure("Fsync p99", fsync_ms, milliseconds),
-        Column::number("Lag", |member: &&MemberView| member.lag_txns.map(|lag| lag as f64), number),
-        Column::number("Clients", |member: &&MemberView| member.connections().map(|count| count as f64), number),
+        SortableColumn::number("Lag", |member: &&MemberView| member.lag_txns.map(|lag| lag as f64), number),
+        SortableColumn::number(
+            "Clients",
+            |member: &&MemberView| member.connections().map(|count| count as f64),
+            number,
+        ),
         measure("Free disk", |report| report.disk.free_bytes.map(|free| free as f64), bytes),
     ];
     let (table, mut rows) = (SortableTable { id: "members", default: "Member", columns }, Vec::from_iter(members));
@@ -78,8 +82,8 @@ fn measure<'a>(
     name: &'static str,
     value: fn(&MemberReport) -> Option<f64>,
     format: fn(f64) -> String,
-) -> Column<'a, &'a MemberView> {
-    Column::number(name, move |member: &&MemberView| member.report().and_then(value), format)
+) -> SortableColumn<'a, &'a MemberView> {
+    SortableColumn::number(name, move |member: &&MemberView| member.report().and_then(value), format)
 }
 
 fn graph(members: &[MemberView], title: &str, unit: &str, value: fn(&LoadHistoryPoint) -> f64) -> Markup {
@@ -88,7 +92,7 @@ fn graph(members: &[MemberView], title: &str, unit: &str, value: fn(&LoadHistory
         // Ages are relative to the member's own clock, so clock differences do not shift the lines.
         let age_s = |point: &LoadHistoryPoint| report.time_ms.saturating_sub(point.time_ms).max(0) as f64 / 1000.0;
         let points = report.history.iter().map(|point| (age_s(point), value(point))).collect();
-        Some(Series { label: member.label(), position: member.position, points })
+        Some(ChartSeries { label: member.label(), position: member.position, points })
     });
     chart(title, unit, &series.collect::<Vec<_>>())
 }

@@ -13,7 +13,7 @@ use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::pages::components::{decimal, path_link, shorten};
 use crate::server::admin::console::pages::members::MemberView;
 use crate::server::admin::console::pages::operator;
-use crate::server::admin::console::pages::sortable::{Column, SortableTable};
+use crate::server::admin::console::pages::sortable::{SortableColumn, SortableTable};
 use crate::server::admin::console::params::link;
 
 /// Rows shown per table, after sorting.
@@ -81,14 +81,14 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -
         })
     });
     let first = vec![
-        Column::text(
+        SortableColumn::text(
             "Client",
             |row: &TrafficRow| row.client.address.clone().unwrap_or_default(),
             |row: &TrafficRow| client(&row.client),
         ),
-        Column::text("Member", |row: &TrafficRow| row.member.clone(), |row: &TrafficRow| row.member.render()),
+        SortableColumn::text("Member", |row: &TrafficRow| row.member.clone(), |row: &TrafficRow| row.member.render()),
     ];
-    let end = Column::plain("", |row: &TrafficRow| {
+    let end = SortableColumn::plain("", |row: &TrafficRow| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
         row.client.session.as_deref().map(button).unwrap_or_default()
     });
@@ -105,13 +105,13 @@ fn identities(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.client.identity.clone().unwrap_or_default();
-    let first = vec![Column::text("Identity", name, |row: &TrafficRow| {
+    let first = vec![SortableColumn::text("Identity", name, |row: &TrafficRow| {
         html! {
             @if let Some(identity) = &row.client.identity { span.path { (shorten(identity, 80)) } }
             @else { small { "hidden identities" } }
         }
     })];
-    let limit = Column::plain("", |row: &TrafficRow| {
+    let limit = SortableColumn::plain("", |row: &TrafficRow| {
         let button = |identity| operator::button(request, "limit", &[("identity", identity)], "Limit");
         row.client.identity.as_deref().map(button).unwrap_or_default()
     });
@@ -128,12 +128,12 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -> 
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.path.clone().unwrap_or_default();
-    let first = vec![Column::text("Path", name, |row: &TrafficRow| {
+    let first = vec![SortableColumn::text("Path", name, |row: &TrafficRow| {
         html! { (path(row.path.as_deref())) @if row.is_subtree { " " small.time { "and below" } } }
     })];
     let last = [
-        Column::plain("Mostly", |row: &TrafficRow| row.op.render()),
-        Column::plain("Main writer", |row: &TrafficRow| {
+        SortableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
+        SortableColumn::plain("Main writer", |row: &TrafficRow| {
             html! { @if row.client != ClientDetails::default() { (client(&row.client)) } }
         }),
     ];
@@ -164,16 +164,16 @@ fn merge(rows: impl Iterator<Item = TrafficRow>, key: impl Fn(&TrafficRow) -> St
 fn ranking<'a>(
     request: &ConsoleRequest,
     (id, title): (&'static str, &str),
-    mut first: Vec<Column<'a, TrafficRow>>,
-    last: [Column<'a, TrafficRow>; 2],
+    mut first: Vec<SortableColumn<'a, TrafficRow>>,
+    last: [SortableColumn<'a, TrafficRow>; 2],
     mut rows: Vec<TrafficRow>,
 ) -> Markup {
     first.extend([
-        Column::number("Messages/s", |row: &TrafficRow| Some(row.rates.messages_per_s()), decimal),
-        Column::number("Requests/s", |row: &TrafficRow| Some(row.rates.requests_per_s), decimal),
-        Column::number("Writes/s", |row: &TrafficRow| Some(row.rates.writes_per_s), decimal),
-        Column::number("Events/s", |row: &TrafficRow| Some(row.rates.watch_events_per_s), decimal),
-        Column::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
+        SortableColumn::number("Messages/s", |row: &TrafficRow| Some(row.rates.messages_per_s()), decimal),
+        SortableColumn::number("Requests/s", |row: &TrafficRow| Some(row.rates.requests_per_s), decimal),
+        SortableColumn::number("Writes/s", |row: &TrafficRow| Some(row.rates.writes_per_s), decimal),
+        SortableColumn::number("Events/s", |row: &TrafficRow| Some(row.rates.watch_events_per_s), decimal),
+        SortableColumn::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
     ]);
     first.extend(last);
     let table = SortableTable { id, default: "Messages/s", columns: first };
@@ -184,8 +184,8 @@ fn ranking<'a>(
     }
 }
 
-fn mostly<'a>() -> Column<'a, TrafficRow> {
-    Column::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
+fn mostly<'a>() -> SortableColumn<'a, TrafficRow> {
+    SortableColumn::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
 fn slow_requests(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
@@ -199,17 +199,21 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
     }
     rows.retain(|row| row.age_ms <= MAX_SLOW_AGE_MS);
     let stage = |name, of: fn(LatencySplit) -> u64| {
-        Column::number(name, move |row: &SlowRow<'_>| row.request.split.map(|split| of(split) as f64), milliseconds)
+        SortableColumn::number(
+            name,
+            move |row: &SlowRow<'_>| row.request.split.map(|split| of(split) as f64),
+            milliseconds,
+        )
     };
     let columns = vec![
-        Column::plain(
+        SortableColumn::plain(
             "Request",
             |row: &SlowRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
         ),
-        Column::plain("Client", |row: &SlowRow<'_>| client(&row.request.client)),
-        Column::text("Member", |row: &SlowRow<'_>| row.member.clone(), |row: &SlowRow<'_>| row.member.render()),
-        Column::number("Age", |row: &SlowRow<'_>| Some(row.age_ms as f64), |ms| duration(ms as i64)),
-        Column::number("Total", |row: &SlowRow<'_>| Some(row.request.total_ms as f64), milliseconds),
+        SortableColumn::plain("Client", |row: &SlowRow<'_>| client(&row.request.client)),
+        SortableColumn::text("Member", |row: &SlowRow<'_>| row.member.clone(), |row: &SlowRow<'_>| row.member.render()),
+        SortableColumn::number("Age", |row: &SlowRow<'_>| Some(row.age_ms as f64), |ms| duration(ms as i64)),
+        SortableColumn::number("Total", |row: &SlowRow<'_>| Some(row.request.total_ms as f64), milliseconds),
         stage("Queue", |split| split.queue_ms),
         stage("Fsync", |split| split.fsync_ms),
         stage("Quorum", |split| split.quorum_ms),
