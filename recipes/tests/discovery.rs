@@ -83,9 +83,8 @@ async fn instance_uses_curators_format_and_is_updated_in_place() -> TestResult {
          \"registrationTimeUTC\":{time},\"serviceType\":\"DYNAMIC\",\"uriSpec\":null}}"
     );
     assert_eq!(bytes, expected);
-    assert!(
-        matches!(*registration.status().borrow(), PersistentNodeStatus::Present { session } if session == client.session_id())
-    );
+    assert!(matches!(*registration.status().borrow(), PersistentNodeStatus::Present { session }
+            if session == client.session_id()));
 
     let resolver = ServiceResolver::<u32>::at(&base, "web").on(&client).await?;
     let mut events = resolver.events();

@@ -110,7 +110,7 @@ pub fn run() -> ExitCode {
     };
     let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
     if let Err(error) = logging::set_up(log_format, default_filter, audit) {
-        error!("cannot set up logging: {error}");
+        error!("audit log unavailable; exiting: {error}");
         return EXIT_CONFIGURATION.into();
     }
     let kerberos_setup = match (&command, &config) {

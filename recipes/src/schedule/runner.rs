@@ -267,7 +267,12 @@ impl ScheduleLeaderTerm<'_> {
                 runs.stop_all().await;
             } else {
                 if elapsed(now, status.handled_until) > MAX_CLOCK_SETBACK {
-                    warn!(path = schedule.path, %now, next = %status.next, "the clock went back; ticks are suspended");
+                    warn!(
+                        path = schedule.path,
+                        %now,
+                        next = %status.next,
+                        "the clock went back on the server; no run starts before `next`"
+                    );
                 }
                 runs.wait_for_end_or(self.sleep(now, following.unwrap_or(status.next), is_draining)).await;
             }

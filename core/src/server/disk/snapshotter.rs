@@ -290,7 +290,7 @@ impl Snapshotter {
             }
         };
         if let Err(error) = std::thread::Builder::new().name("menagerie-purge".to_owned()).spawn(purge) {
-            tracing::error!(%error, "cannot start the purge thread");
+            tracing::error!(%error, "cannot start the purge thread; periodic purging is off until a restart");
         }
     }
 }
@@ -301,7 +301,7 @@ pub(super) fn log_outcome(outcome: Result<(), storage::Error>) {
         Ok(()) => {}
         Err(error @ storage::Error::TreeReplaced) => tracing::info!(%error, "snapshot abandoned"),
         Err(error) => {
-            tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact");
+            tracing::error!(%error, "cannot write snapshot; keeping the existing snapshots and logs");
         }
     }
 }

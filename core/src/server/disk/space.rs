@@ -108,7 +108,7 @@ impl DiskSpaceMonitor {
         let fits = fits();
         if !fits {
             let directory = snapshot_dir.display();
-            tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot (no data is lost)");
+            tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot and keeping the logs");
         }
         fits
     }

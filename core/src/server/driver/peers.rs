@@ -275,7 +275,7 @@ impl ReceivedSnapshotStore for ReceivedSnapshots {
                 link,
                 path,
                 "the leader's snapshot conflicts with this member's committed data at this znode; their histories \
-                 have diverged"
+                 have diverged. Refusing the snapshot, unless this member has lost its data"
             );
             let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }

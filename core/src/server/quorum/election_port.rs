@@ -288,7 +288,8 @@ impl ElectionPeerTable {
         if server_id == own {
             tracing::warn!(
                 server_id,
-                "received a connection from a server with this server's id; two members have the same myid"
+                "received a connection from a server with this server's id; two members have the same myid, \
+                 or another server.N address leads to this server"
             );
             return;
         }

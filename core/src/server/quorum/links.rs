@@ -187,7 +187,8 @@ impl QuorumLinks {
                 () = link.closed.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                tracing::warn!(link = id, error = %describe_error(&error), "quorum connection failed");
+                let error = describe_error(&error);
+                tracing::warn!(link = id, %error, "a connection to or from a quorum port ended with an error");
             }
             links.table().remove(&id);
             (links.shared.inputs)(ZabInput::LinkClosed { link: id }.into());

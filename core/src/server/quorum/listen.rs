@@ -198,11 +198,15 @@ fn open(
                     %remote,
                     ?port,
                     %error,
-                    "TLS handshake with another member failed; closing the connection"
+                    "TLS handshake failed on the election or quorum port; closing the connection"
                 );
             }
             Err(_) => {
-                tracing::warn!(%remote, ?port, "TLS handshake with another member timed out; closing the connection");
+                tracing::warn!(
+                    %remote,
+                    ?port,
+                    "TLS handshake timed out on the election or quorum port; closing the connection"
+                );
             }
         }
     });

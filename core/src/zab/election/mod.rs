@@ -364,8 +364,8 @@ impl FastLeaderElection {
                 responsive,
                 voters,
                 ?silent,
-                "there is no leader, so clients are not served; any members in `silent` are down, unreachable on \
-                 their election port, or refuse this server (see their logs)"
+                "there is no leader, so clients are not served (except in read-only mode); any members in `silent` \
+                 are down, unreachable on their election port, or refuse this server (see their logs)"
             );
             if let Some(reason) = self.missing_votes() {
                 tracing::error!(%reason, "no safe quorum: members that may have lost data cannot vote");

@@ -66,7 +66,9 @@ async fn play_role(args: &TaskChaosProcessArgs) -> TestResult {
     let closed = closed.shared();
     let client = loop {
         match Client::builder().hosts(&args.hosts).session_timeout(SESSION_TIMEOUT).connect().await {
-            Err(error) if closed.clone().now_or_never().is_none() => warn!(%error, "cannot connect; retrying"),
+            Err(error) if closed.clone().now_or_never().is_none() => {
+                warn!(%error, "cannot connect to the ensemble; retrying");
+            }
             connected => break connected?,
         }
     };
@@ -105,7 +107,7 @@ async fn play_role(args: &TaskChaosProcessArgs) -> TestResult {
 /// Writes a journal entry from an event callback, which cannot return an error.
 fn record_event(journal: &TaskChaosJournal, entry: &TaskChaosJournalEntry) {
     if let Err(error) = journal.record(entry) {
-        warn!(%error, "cannot write to the journal");
+        warn!(%error, "cannot record an event in the chaos test's journal");
     }
 }
 

@@ -342,7 +342,7 @@ impl<'a> Scheduler<'a> {
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
-                    warn!(limit, "master's request is too large; retrying");
+                    warn!(limit, "one write of the master exceeds jute.maxbuffer; retrying it unchanged");
                     tokio::time::sleep(TICK).await;
                 }
             }

@@ -408,7 +408,7 @@ impl<'a> AssignmentInbox<'a> {
                 return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
             }
             BatchOutcome::PrefixRejected { error, .. } => {
-                warn!(%error, "cannot update the worker's registration");
+                warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");
                 self.advertised = Some(wanted);
             }
             BatchOutcome::Rejected { item, error, .. } => {

@@ -35,7 +35,10 @@ pub(super) async fn throttle_login(context: &ServerContext, request: &HttpReques
     let ids = auth::authenticate(&context.auth, "digest", Some(credentials.as_bytes()), "").unwrap_or_default();
     let has_failed = ids.iter().all(|id| id.scheme != "super");
     if has_failed {
-        tracing::warn!(remote = %request.peer.address, "admin command login failed: not the super user's password");
+        tracing::warn!(
+            remote = %request.peer.address,
+            "admin command login failed: not the super user's password; allowing only commands that need no login"
+        );
     }
     context.registry.failed_logins.record_and_wait(request.peer.address.ip(), has_failed).await;
 }
