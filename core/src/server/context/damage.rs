@@ -19,7 +19,8 @@ const ACCEPT_LOSS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REFUSAL_EXPLANATION: &str = "this member refuses the leader, whose history is unrelated to its own or older. It keeps \
                                    its data until you choose a history; its log says how";
 
-/// What a member without a leader knows about possible data loss. All fields are empty while the member serves.
+/// Possible data loss in the ensemble, as seen by a member without a leader. All fields are empty while the member
+/// serves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DataLossStatus {
     /// Whether this member may have lost data.
