@@ -349,7 +349,7 @@ const MAX_REAP_BATCH: usize = 10_000;
 pub(super) struct ZnodeReaper {
     found: VecDeque<String>,
     /// Progress of the current scan, which can span several event-loop iterations.
-    scan: ReaperScan,
+    scan: ReaperScanProgress,
     /// When the current round of deletions began, in monotonic milliseconds. Together with `deleted`, the number of
     /// deletions since then, it enforces the rate limit.
     since_ms: u64,
@@ -360,7 +360,7 @@ pub(super) struct ZnodeReaper {
 
 /// The progress of a scan for expired znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ReaperScan {
+enum ReaperScanProgress {
     /// No scan is in progress.
     Idle,
     /// The scan resumes after this cursor, or from the start if it is `None`.
@@ -371,7 +371,7 @@ impl ZnodeReaper {
     pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
         ZnodeReaper {
             found: VecDeque::new(),
-            scan: ReaperScan::Idle,
+            scan: ReaperScanProgress::Idle,
             since_ms: 0,
             deleted: 0,
             next_scan_ms: now.monotonic_ms + config.container_check_interval_ms,
@@ -382,9 +382,9 @@ impl ZnodeReaper {
     /// Returns when the reaper next has work to do, in monotonic milliseconds.
     pub(super) fn next_due_ms(&self) -> u64 {
         match self.scan {
-            ReaperScan::After(_) => 0,
-            ReaperScan::Idle if self.found.is_empty() => self.next_scan_ms,
-            ReaperScan::Idle => self.next_deletion_ms(),
+            ReaperScanProgress::After(_) => 0,
+            ReaperScanProgress::Idle if self.found.is_empty() => self.next_scan_ms,
+            ReaperScanProgress::Idle => self.next_deletion_ms(),
         }
     }
 
@@ -402,17 +402,17 @@ impl ZnodeReaper {
 impl Replica {
     /// Scans for expired znodes and proposes the deletions that are due, within one iteration's work budget.
     pub(super) fn reap(&mut self, now: Timestamp) {
-        if self.leading.reaper.scan == ReaperScan::Idle
+        if self.leading.reaper.scan == ReaperScanProgress::Idle
             && self.leading.reaper.found.is_empty()
             && now.monotonic_ms >= self.leading.reaper.next_scan_ms
         {
-            self.leading.reaper.scan = ReaperScan::After(None);
+            self.leading.reaper.scan = ReaperScanProgress::After(None);
         }
-        if let ReaperScan::After(cursor) = self.leading.reaper.scan {
+        if let ReaperScanProgress::After(cursor) = self.leading.reaper.scan {
             self.scan(now, cursor);
         }
         let until = self.work.total().saturating_add(self.config.work_per_iteration);
-        while self.leading.reaper.scan == ReaperScan::Idle
+        while self.leading.reaper.scan == ReaperScanProgress::Idle
             && self.work.total() < until
             && let Some(path) = self.leading.reaper.take_due(now)
         {
@@ -457,10 +457,10 @@ impl Replica {
         self.work.add(self.config.work_per_iteration - left);
         let is_full = self.leading.reaper.found.len() == MAX_REAP_BATCH;
         if left == 0 && !is_full {
-            self.leading.reaper.scan = ReaperScan::After(last);
+            self.leading.reaper.scan = ReaperScanProgress::After(last);
             return;
         }
-        self.leading.reaper.scan = ReaperScan::Idle;
+        self.leading.reaper.scan = ReaperScanProgress::Idle;
         self.leading.reaper.next_scan_ms =
             now.monotonic_ms + if is_full { 0 } else { self.config.container_check_interval_ms };
         // Start no earlier than the previous round's next deletion time, so that the rate limit holds across scans.

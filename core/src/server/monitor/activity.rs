@@ -16,7 +16,7 @@ use crate::inspect::activity::{
 use crate::replica::Timestamp;
 use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
 use crate::server::telemetry::metrics::{
-    ActivitySamplingClass, SampledClient, SlowSample, TrackedOperation, nth_sample,
+    ActivitySampleClient, ActivitySamplingClass, SlowSample, TrackedOperation, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -113,7 +113,7 @@ impl ActivityAggregator {
         for handle in context.registry.all() {
             let session = handle.session.load(Ordering::Relaxed);
             if let Some(details) = self.writers.get_mut(&session) {
-                *details = SampledClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                *details = ActivitySampleClient { session, remote: handle.remote, ids: handle.ids() }.details();
             }
         }
     }

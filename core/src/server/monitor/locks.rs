@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use crate::inspect::activity::{ClientDetails, ContendedLock, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
-use crate::server::telemetry::metrics::SampledClient;
+use crate::server::telemetry::metrics::ActivitySampleClient;
 use crate::state::tree::{DataTree, NodeKind, NodeRef};
 use crate::wire::{Zxid, path};
 
@@ -58,7 +58,7 @@ impl LockMonitor {
             for handle in context.registry.all() {
                 let session = handle.session.load(Ordering::Relaxed);
                 if let Some(details) = self.clients.get_mut(&session) {
-                    *details = SampledClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                    *details = ActivitySampleClient { session, remote: handle.remote, ids: handle.ids() }.details();
                 }
             }
         }

@@ -319,7 +319,9 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
-    use crate::server::telemetry::metrics::{ActivityBatch, ActivityTracker, SampledClient, TrackedClientMessage};
+    use crate::server::telemetry::metrics::{
+        ActivityBatch, ActivitySampleClient, ActivityTracker, TrackedClientMessage,
+    };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathRecord;
     use crate::wire::{Id, Zxid};
@@ -343,7 +345,7 @@ mod tests {
             let record = PathRecord { path }.to_bytes();
             let message =
                 TrackedClientMessage { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
-            self.batch.record(&self.tracker, &message, || SampledClient {
+            self.batch.record(&self.tracker, &message, || ActivitySampleClient {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),
                 ids: [Id::new("sasl", format!("user{session}"))].into(),

@@ -33,11 +33,11 @@ const IDLE_PAUSE_MS: u64 = 10;
 pub struct JobSystem {
     client: InteractiveProcess,
     workers: Vec<InteractiveProcess>,
-    store: TaskStore,
+    store: BenchTaskBackend,
 }
 
 #[derive(Debug)]
-enum TaskStore {
+enum BenchTaskBackend {
     Menagerie { _master: InteractiveProcess, ensemble: Box<ProcessEnsemble> },
     Redis { _server: InteractiveProcess, _home: TempDir },
 }
@@ -69,7 +69,11 @@ impl JobSystem {
         };
         let (master, client) = (start("master", 0)?, start("client", 1)?);
         let workers = (0..WORKERS).map(|worker| start("worker", worker)).collect::<TestResult<_>>()?;
-        Ok(JobSystem { client, workers, store: TaskStore::Menagerie { _master: master, ensemble: Box::new(ensemble) } })
+        Ok(JobSystem {
+            client,
+            workers,
+            store: BenchTaskBackend::Menagerie { _master: master, ensemble: Box::new(ensemble) },
+        })
     }
 
     /// Starts a Redis server that syncs every write, and Celery's workers and client. Without `python`, first installs
@@ -99,7 +103,11 @@ impl JobSystem {
             start_peer(command)
         };
         let workers = (0..WORKERS).map(|_| start("worker")).collect::<TestResult<_>>()?;
-        Ok(JobSystem { client: start("client")?, workers, store: TaskStore::Redis { _server: server, _home: home } })
+        Ok(JobSystem {
+            client: start("client")?,
+            workers,
+            store: BenchTaskBackend::Redis { _server: server, _home: home },
+        })
     }
 
     /// Submits `tasks` tasks while the workers are paused. Then resumes the workers, and waits for all results.
@@ -133,7 +141,7 @@ impl JobSystem {
 
     /// Waits until the servers agree on their state, and returns their total numbers of requests and of bytes sent.
     fn traffic(&mut self) -> TestResult<(u64, u64)> {
-        let TaskStore::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
+        let BenchTaskBackend::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
         ensemble.wait_until_in_sync()?;
         let (mut requests, mut bytes) = (0, 0);
         for member in ensemble.members() {

@@ -6,7 +6,7 @@ use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
-pub(crate) struct IncidentArgs {
+pub(crate) struct SlownessIncidentArgs {
     /// The incident to plant
     #[arg(value_enum)]
     incident: Incident,
@@ -15,7 +15,7 @@ pub(crate) struct IncidentArgs {
     after: u64,
 }
 
-pub(crate) fn run(args: &IncidentArgs) -> TestResult {
+pub(crate) fn run(args: &SlownessIncidentArgs) -> TestResult {
     let mut scene = IncidentFixture::start()?;
     println!("server {}", scene.ensemble.connect_string_of(&[1]));
     println!("console http://127.0.0.1:{}/console/activity", scene.console.0);

@@ -52,7 +52,7 @@ enum HarnessCommand {
     /// Send malformed input to a server while healthy clients use it
     Hostile(hostile::HostileArgs),
     /// Plant a cause of slowness in three members, and keep it going until Ctrl-C
-    Incident(incident::IncidentArgs),
+    Incident(incident::SlownessIncidentArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
     Migration(migration::MigrationArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo

@@ -14,13 +14,13 @@ use super::member::ReplicaProcess;
 use super::options::ServiceBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
-use super::{ConnectionMessage, ServiceEvent, ServiceModel, ServiceReport, ServiceWorld, SimViolation};
+use super::{ConnectionMessage, ServiceEvent, ServiceReport, ServiceSimulationState, ServiceWorld, SimViolation};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{LinkMessage, SimDriver, SimEvent};
 
-impl SimDriver<ServiceModel> for ServiceWorld {
+impl SimDriver<ServiceSimulationState> for ServiceWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
         self.schedule(500, SimEvent::Model(ServiceEvent::OperatorStep));

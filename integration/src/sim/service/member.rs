@@ -9,7 +9,7 @@ use menagerie_core::replica::{
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
-use super::ServiceModel;
+use super::ServiceSimulationState;
 use super::file_damage::FileDamage;
 use super::host::{MessageSink, SimConnection};
 use super::options::{ServiceBug, ServiceOptions};
@@ -22,7 +22,7 @@ use crate::sim::world::{self, TICK_MS};
 const RECENT_LOG_ENTRIES: usize = 12;
 
 /// One member of the service simulation.
-pub type ServiceMember = world::SimMember<ServiceModel>;
+pub type ServiceMember = world::SimMember<ServiceSimulationState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
 pub struct SimMachineState {

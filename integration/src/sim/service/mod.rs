@@ -58,7 +58,7 @@ pub fn run(options: &ServiceOptions) -> Result<ServiceReport, SimViolation> {
 pub const QUIET_MS: u64 = 1_500;
 
 /// The state of one run of the service simulation.
-pub type ServiceWorld = world::SimWorld<ServiceModel>;
+pub type ServiceWorld = world::SimWorld<ServiceSimulationState>;
 
 /// The statistics of a service run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -120,7 +120,7 @@ pub enum ServiceEvent {
 
 /// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
 #[derive(Debug, Default)]
-pub struct ServiceModel {
+pub struct ServiceSimulationState {
     pub(super) clients: SimClients,
     pub(super) operator: SimOperator,
     pub(super) trees: trees::SimSnapshotTransfers,
@@ -134,7 +134,7 @@ pub struct ServiceModel {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimModel for ServiceModel {
+impl SimModel for ServiceSimulationState {
     type Bug = ServiceBug;
     type Event = ServiceEvent;
     type Process = ReplicaProcess;
@@ -145,7 +145,7 @@ impl SimModel for ServiceModel {
     const TRACE_LINES: usize = 500_000;
 
     fn new(_: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ServiceOracle) {
-        (ServiceModel::default(), ServiceOracle::new(QuorumVerifier::of(ensemble)))
+        (ServiceSimulationState::default(), ServiceOracle::new(QuorumVerifier::of(ensemble)))
     }
 
     fn new_machine(id: i64, config: &mut ZabConfig, options: &ServiceOptions) -> (SimDisk, SimMachineState) {

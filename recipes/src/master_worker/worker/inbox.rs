@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{TaskAttempt, TaskContext, WorkerRegistration};
+use super::context::{SharedAttemptState, TaskAttempt, TaskContext};
 use super::handler::{HandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -40,7 +40,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
-    registration: Arc<WorkerRegistration>,
+    registration: Arc<SharedAttemptState>,
     path: String,
     slots: &'a HandlerSlots,
     abandoned: watch::Receiver<usize>,
@@ -153,7 +153,7 @@ impl<'a> AssignmentInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
-        registration: WorkerRegistration,
+        registration: SharedAttemptState,
         record: &WorkerRecord,
         slots: &'a HandlerSlots,
     ) -> Self {
@@ -246,7 +246,7 @@ impl<'a> AssignmentInbox<'a> {
         if self.stale.is_empty() {
             return Ok(());
         }
-        let WorkerRegistration { client, paths, .. } = &*self.registration;
+        let SharedAttemptState { client, paths, .. } = &*self.registration;
         let name = &self.worker.name;
         let pairs: Vec<_> =
             self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();

@@ -16,8 +16,8 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
+use self::context::SharedAttemptState;
 pub use self::context::TaskContext;
-use self::context::WorkerRegistration;
 use self::handler::{Codecs, ErasedHandler};
 use self::inbox::AssignmentInbox;
 use super::event::{EventCallback, WorkerEvent};
@@ -247,7 +247,7 @@ impl Worker {
         let Some(mut held) = registered.transpose()? else { return Ok(()) };
         info!(worker = self.name, "worker registered");
         self.listener.emit(WorkerEvent::Registered);
-        let registration = WorkerRegistration {
+        let registration = SharedAttemptState {
             client: client.clone(),
             paths: Arc::clone(paths),
             czxid: Zxid(held.token().number()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::WebConsole;
 use super::error::ConsoleError;
-use super::logins::ConsoleLogin;
+use super::logins::ConsoleLoginSession;
 use super::params::{MAX_PATH_BYTES, RequestParams};
 use crate::server::ServerContext;
 use crate::server::admin::request::{HttpPeer, HttpRequest};
@@ -25,7 +25,7 @@ pub(super) struct ConsoleRequest {
     pub(super) params: RequestParams,
     /// The request's path and query, for redirecting back after a login.
     pub(super) current_url: String,
-    pub(super) login: Option<Arc<ConsoleLogin>>,
+    pub(super) login: Option<Arc<ConsoleLoginSession>>,
     /// Identities from the login and the client certificate. Never includes an `ip` identity: behind a proxy or tunnel,
     /// every user would get that machine's permissions.
     pub(super) ids: Vec<Id>,

@@ -14,7 +14,7 @@ const LIFETIME_MS: u64 = 8 * 3_600_000;
 const MAX_LOGINS: usize = 1024;
 const MAX_LOGINS_PER_IP: usize = 64;
 
-pub(super) struct ConsoleLogin {
+pub(super) struct ConsoleLoginSession {
     pub(super) ids: Vec<Id>,
     pub(super) cookie: String,
     /// CSRF token, included in every form rendered for this login.
@@ -23,7 +23,7 @@ pub(super) struct ConsoleLogin {
     expires_ms: u64,
 }
 
-impl ConsoleLogin {
+impl ConsoleLoginSession {
     pub(super) fn has_token(&self, token: &str) -> bool {
         constant_time_eq(&self.token, token)
     }
@@ -31,12 +31,17 @@ impl ConsoleLogin {
 
 /// The stored console logins, oldest first. An expired login stays until it is evicted, but `find` ignores it.
 #[derive(Default)]
-pub(super) struct ConsoleLogins(Mutex<Vec<Arc<ConsoleLogin>>>);
+pub(super) struct ConsoleLogins(Mutex<Vec<Arc<ConsoleLoginSession>>>);
 
 impl ConsoleLogins {
-    pub(super) fn open(&self, ids: Vec<Id>, remote_ip: IpAddr, now_ms: u64) -> Result<Arc<ConsoleLogin>, ConsoleError> {
+    pub(super) fn open(
+        &self,
+        ids: Vec<Id>,
+        remote_ip: IpAddr,
+        now_ms: u64,
+    ) -> Result<Arc<ConsoleLoginSession>, ConsoleError> {
         let secret = || nonce().map_err(|_| ConsoleError::RngFailed);
-        let login = Arc::new(ConsoleLogin {
+        let login = Arc::new(ConsoleLoginSession {
             ids,
             cookie: secret()?,
             token: secret()?,
@@ -54,15 +59,15 @@ impl ConsoleLogins {
         Ok(login)
     }
 
-    pub(super) fn find(&self, cookie: &str, now_ms: u64) -> Option<Arc<ConsoleLogin>> {
+    pub(super) fn find(&self, cookie: &str, now_ms: u64) -> Option<Arc<ConsoleLoginSession>> {
         self.lock().iter().find(|login| now_ms < login.expires_ms && constant_time_eq(&login.cookie, cookie)).cloned()
     }
 
-    pub(super) fn close(&self, login: &Arc<ConsoleLogin>) {
+    pub(super) fn close(&self, login: &Arc<ConsoleLoginSession>) {
         self.lock().retain(|other| !Arc::ptr_eq(other, login));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<ConsoleLogin>>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<ConsoleLoginSession>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

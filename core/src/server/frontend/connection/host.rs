@@ -18,7 +18,7 @@ use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, Wri
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ActivityBatch, MetricsBatch, SampledClient, TrackedClientMessage, TrackedOperation,
+    ActivityBatch, ActivitySampleClient, MetricsBatch, TrackedClientMessage, TrackedOperation,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -150,8 +150,11 @@ impl ConnectionContext {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
             let message = TrackedClientMessage { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
-            let client =
-                || SampledClient { session: self.session, remote: self.handle.remote, ids: Arc::clone(&self.ids) };
+            let client = || ActivitySampleClient {
+                session: self.session,
+                remote: self.handle.remote,
+                ids: Arc::clone(&self.ids),
+            };
             self.activity.record(tracker, &message, client);
         }
     }

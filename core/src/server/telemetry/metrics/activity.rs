@@ -73,7 +73,7 @@ pub(crate) struct ActivitySampleBuffer {
 /// A sampled request with its reply, or a sampled watch event.
 #[derive(Debug)]
 pub(crate) struct ClientMessageSample {
-    pub(crate) client: SampledClient,
+    pub(crate) client: ActivitySampleClient,
     pub(crate) op: TrackedOperation,
     pub(crate) path: Option<TrackedPath>,
     pub(crate) bytes: u64,
@@ -102,13 +102,13 @@ pub(crate) struct SlowSample {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct SampledClient {
+pub(crate) struct ActivitySampleClient {
     pub(crate) session: i64,
     pub(crate) remote: SocketAddr,
     pub(crate) ids: Arc<[Id]>,
 }
 
-impl SampledClient {
+impl ActivitySampleClient {
     pub(crate) fn details(&self) -> ClientDetails {
         let identity = match self.ids.iter().find(|id| !matches!(id.scheme.as_str(), "ip" | "super")) {
             Some(id) => format!("{}:{:.MAX_NAME_CHARS$}", id.scheme, auth::loggable_name(id)),
@@ -222,7 +222,7 @@ impl ActivityTracker {
         &self,
         class: ActivitySamplingClass,
         message: &TrackedClientMessage<'_>,
-        client: SampledClient,
+        client: ActivitySampleClient,
         weight: u64,
     ) {
         let sample = message.sample(client, weight);
@@ -232,7 +232,7 @@ impl ActivityTracker {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &TrackedClientMessage<'_>, client: SampledClient, latency_ms: u64) {
+    fn record_slowest(&self, message: &TrackedClientMessage<'_>, client: ActivitySampleClient, latency_ms: u64) {
         let TrackedClientMessage { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer();
@@ -261,7 +261,7 @@ pub(crate) struct TrackedClientMessage<'a> {
 }
 
 impl TrackedClientMessage<'_> {
-    fn sample(&self, client: SampledClient, weight: u64) -> ClientMessageSample {
+    fn sample(&self, client: ActivitySampleClient, weight: u64) -> ClientMessageSample {
         ClientMessageSample {
             client,
             op: self.op,
@@ -294,7 +294,7 @@ impl ActivityBatch {
         &mut self,
         tracker: &ActivityTracker,
         message: &TrackedClientMessage<'_>,
-        client: impl Fn() -> SampledClient,
+        client: impl Fn() -> ActivitySampleClient,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
         let (count, total_ms) = &mut self.counts[message.op as usize];
@@ -334,8 +334,8 @@ impl ActivityBatch {
 mod tests {
     use super::*;
 
-    fn client() -> SampledClient {
-        SampledClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
+    fn client() -> ActivitySampleClient {
+        ActivitySampleClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
     fn message(op: TrackedOperation, bytes: usize, latency_ms: u64) -> TrackedClientMessage<'static> {
@@ -420,7 +420,7 @@ mod tests {
     #[test]
     fn identity_is_the_first_login_without_its_secret() {
         let identity =
-            |ids: &[Id]| SampledClient { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
+            |ids: &[Id]| ActivitySampleClient { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
         let ip = Id::new("ip", "10.0.0.1");
         assert_eq!(identity(std::slice::from_ref(&ip)), "ip:10.0.0.1");
         assert_eq!(identity(&[ip, Id::new("digest", "app:hash"), Id::new("sasl", "b")]), "digest:app");

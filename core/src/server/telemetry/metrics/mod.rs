@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivityBatch, ActivitySampleBuffer, ActivityTracker, ClientMessageSample, SampledClient, SlowSample,
+    ActivityBatch, ActivitySampleBuffer, ActivitySampleClient, ActivityTracker, ClientMessageSample, SlowSample,
     TrackedClientMessage,
 };
 pub(crate) use batch::MetricsBatch;
