@@ -127,7 +127,10 @@ pub(super) fn keep_damaged_files(disk: &dyn Disk, snap_dir: &Path, log_dir: &Pat
         directories.extend(move_aside(disk, log_dir, &name, &logs)?);
         directories.dedup();
         for directory in directories {
-            tracing::warn!(directory = %directory.display(), "moved damaged data aside; delete it when it is not needed");
+            tracing::warn!(
+                directory = %directory.display(),
+                "moved damaged data aside; it may hold the only copy of some transactions, and stays until deleted"
+            );
         }
     }
     remove(disk, snap_dir, DAMAGED_FILE)

@@ -67,7 +67,8 @@ pub(crate) fn warn_if_already_held(client: &Client, recipe: &str, directory: &st
         let path = key.0;
         warn!(
             path,
-            "deadlock: this task waits for a lock that it holds; release the existing guard first, or reuse it"
+            "possible deadlock: this task waits for a lock that it holds; release the existing guard first, or reuse \
+             it. Ignore this if the guard was moved to another task"
         );
     }
 }

@@ -31,7 +31,7 @@ pub enum ClientUnavailableReason {
     #[non_exhaustive]
     Expired {
         /// Whether the session ended before its timeout could have elapsed. If so, the servers lost their data, a
-        /// different ensemble runs at their address, or another client closed the session.
+        /// different ensemble runs at their address, or an operator or another client closed the session.
         is_early: bool,
     },
 }
@@ -50,7 +50,7 @@ impl fmt::Display for ClientUnavailableReason {
             ClientUnavailableReason::Expired { is_early: true } => write!(
                 f,
                 "the session ended before its timeout: the servers lost their data, a different ensemble runs at \
-                 their address, or another client closed the session"
+                 their address, or an operator or another client closed the session"
             ),
         }
     }

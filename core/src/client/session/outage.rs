@@ -93,7 +93,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
                 session,
                 left_s = left.as_secs_f64(),
                 "the session ended before its timeout, and its ephemeral znodes and watches are gone: the servers \
-                 lost their data, a different ensemble runs at their address, or another client closed the session"
+                 lost their data, a different ensemble runs at their address, or an operator or another client \
+                 closed the session"
             );
         } else {
             tracing::warn!(session, "the session has expired, and its ephemeral znodes and watches are gone");

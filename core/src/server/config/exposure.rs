@@ -18,7 +18,7 @@ pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &Data
     {
         tracing::warn!(
             %address,
-            "any client that reaches this address can create and delete znodes below /: set an ACL on / \
+            "any client that reaches this address can create or delete znodes below /: set an ACL on / \
              (`menagerie cli setAcl /`), require authentication (sessionRequireClientSASLAuth), or restrict \
              network access"
         );

@@ -364,11 +364,16 @@ impl FastLeaderElection {
                 responsive,
                 voters,
                 ?silent,
-                "there is no leader, so clients are not served (except in read-only mode); any members in `silent` \
-                 are down, unreachable on their election port, or refuse this server (see their logs)"
+                "from this member's view there is no leader, so clients are not served here (except in read-only \
+                 mode); any members in `silent` are down, unreachable on their election port, or refuse this server \
+                 (see their logs)"
             );
             if let Some(reason) = self.missing_votes() {
-                tracing::error!(%reason, "no safe quorum: members that may have lost data cannot vote");
+                tracing::error!(
+                    %reason,
+                    "no safe quorum: members that may have lost data cannot vote. Check first whether this member \
+                     is only cut off from a working leader"
+                );
             }
         }
     }

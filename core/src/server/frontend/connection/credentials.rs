@@ -47,7 +47,7 @@ impl ClientConnection {
             self.host.context.metrics.auth_failed.add(1);
             tracing::warn!(
                 remote = %self.host.handle.remote,
-                "invalid credentials or too many identities; closing connection"
+                "auth request has an unsupported scheme, no credentials or too many identities; closing connection"
             );
             self.pipeline.close();
             ErrorCode::AuthFailed

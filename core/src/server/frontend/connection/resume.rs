@@ -103,7 +103,7 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
-                "refusing to resume session: it belongs to another certificate"
+                "refusing to resume session: the client did not present the certificate that owns it"
             );
             SessionResumeDecision::Refuse
         }
