@@ -163,7 +163,7 @@ impl ClientConnection {
             Some(Ok(_)) if action.lists_limits => response.limits = self.host.context.actions.limits.current(),
             Some(Ok(message)) => response.message = message,
             Some(Err(OperatorActionError { code, message })) => {
-                (response.err, response.message) = (code.code(), message)
+                (response.err, response.message) = (code.code(), message);
             }
             None => {}
         }
