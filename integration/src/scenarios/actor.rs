@@ -164,7 +164,7 @@ impl RecipeActor {
         match outcome.as_ref().map(result) {
             Ok(Some(value)) => self.journal.record(subject, RecipeHistoryEvent::Done { id, value }),
             Ok(None) | Err(ScenarioFailure::Aborted(_)) => {
-                self.journal.record(subject, RecipeHistoryEvent::Failed { id })
+                self.journal.record(subject, RecipeHistoryEvent::Failed { id });
             }
             Err(_) => {}
         }

@@ -200,7 +200,7 @@ impl TaskAssignmentEnd {
             }
             TaskAssignmentOutcome::Retry => debug!(task, worker, attempts, error, "task will be retried"),
             TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign => {
-                debug!(task, worker, "assignment removed")
+                debug!(task, worker, "assignment removed");
             }
         }
     }

@@ -205,7 +205,7 @@ impl<'a> AssignmentInbox<'a> {
         }
         let has_progress = |entry: &AssignmentInboxEntry| match &entry.phase {
             AssignmentInboxPhase::Active(active) => active.attempt.has_progress(),
-            _ => false,
+            AssignmentInboxPhase::Ending(_) => false,
         };
         let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).min();
