@@ -61,7 +61,7 @@ pub trait PipelineHost {
     /// Returns the connection, session and identities that reads are served for.
     fn caller(&self) -> ReadContext<'_>;
 
-    /// Returns the client's identities, which accompany every dispatched request.
+    /// Returns the client's current identities. A queued request keeps the ones that it arrived with.
     fn ids(&self) -> &Arc<[Id]>;
 
     /// Returns the number of bytes that the identities add to each request.
@@ -111,8 +111,8 @@ pub trait PipelineHost {
         false
     }
 
-    /// Returns the JSON reply to `memberReport`, or `None` if the host has no report. `tree` is locked.
-    fn member_report(&self, _tree: &DataTree, _with_history: bool) -> Option<Bytes> {
+    /// Returns the JSON reply to a `memberReport` from `ids`, or `None` if the host has no report. `tree` is locked.
+    fn member_report(&self, _tree: &DataTree, _ids: &[Id], _with_history: bool) -> Option<Bytes> {
         None
     }
 

@@ -5,6 +5,7 @@
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
 //! - a read sees every earlier write of its connection, and no later one;
+//! - a request runs with the identities that the connection had when it arrived, as in ZooKeeper;
 //! - a watch event leaves before any reply that shows the change;
 //! - no request behind an unknown opcode or a closed session is executed.
 //!
@@ -40,7 +41,7 @@ use super::shared::SharedReplicaState;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{MemberReportRequest, MemberReportResponse, RequestHeader};
-use crate::wire::{ErrorCode, OpCode, Zxid, frame};
+use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
 use pending::{PipelineQueue, RequestState};
 
 /// Output size at which an iteration stops producing replies. A few small requests can ask for a lot of data.
@@ -172,7 +173,8 @@ impl<T> RequestPipeline<T> {
             _ => (RequestState::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
-        self.pending.push(PipelinedRequest { xid, op, bytes: frame_bytes + host.ids_bytes(), tag, body, state });
+        let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
+        self.pending.push(PipelinedRequest { xid, op, tag, ids, bytes, body, state });
         if self.dispatch_ready(host, view) || self.expensive_read.is_some() {
             self.serve_pending(host, view);
         }
@@ -273,7 +275,7 @@ impl<T> RequestPipeline<T> {
                 (RequestState::QueuedRead, Some(op)) => {
                     let max_cost = if self.expensive_read.is_some() { usize::MAX } else { MAX_CHEAP_READ_COST };
                     let read = ReadRequest { xid: request.xid, op, body: &request.body };
-                    if !self.serve_read(host, view, read, max_cost, Some(&request.tag)) {
+                    if !self.serve_read(host, view, read, max_cost, Some(&request)) {
                         self.pending.push_front(request);
                     }
                 }
@@ -320,28 +322,31 @@ impl<T> RequestPipeline<T> {
             }
             let read::ReadContext { conn, session, .. } = host.caller();
             let (xid, body) = (request.xid, std::mem::take(&mut request.body));
-            self.dispatched.push(ReplicaRequest { conn, session, ids: Arc::clone(host.ids()), xid, op, body });
+            self.dispatched.push(ReplicaRequest { conn, session, ids: Arc::clone(&request.ids), xid, op, body });
         }
         false
     }
 
-    /// Serves a read. Returns false, and sets `expensive_read`, if it costs more than `max_cost`.
+    /// Serves a read. Returns false, and sets `expensive_read`, if it costs more than `max_cost`. `queued` is the
+    /// read's entry in the queue, if it had to wait.
     fn serve_read(
         &mut self,
         host: &mut impl PipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         request: ReadRequest<'_>,
         max_cost: usize,
-        tag: Option<&T>,
+        queued: Option<&PipelinedRequest<T>>,
     ) -> bool {
         let (shared, start) = (view.shared, self.output.len());
         let (tree, ReadRequest { xid, op, body }) = (view.tree(), request);
+        let (ids, tag) = (queued.map_or(host.ids(), |queued| &queued.ids), queued.map(|queued| &queued.tag));
         let outcome = if op == OpCode::MemberReport {
             // A report is needed most during an overload, so it does not wait for admission. It ends the iteration.
-            put_member_report(host, tree, xid, body, &mut self.output);
+            put_member_report(host, tree, ids, xid, body, &mut self.output);
             ReadOutcome::Served { cost: MAX_ITERATION_COST }
         } else {
-            read::serve_within(shared, tree, host.caller(), request, max_cost, &mut self.output)
+            let caller = read::ReadContext { ids, ..host.caller() };
+            read::serve_within(shared, tree, caller, request, max_cost, &mut self.output)
         };
         match outcome {
             ReadOutcome::Served { cost } => {
@@ -471,10 +476,17 @@ impl<T> RequestPipeline<T> {
 }
 
 /// Appends the reply to `memberReport`.
-fn put_member_report(host: &impl PipelineHost, tree: &DataTree, xid: i32, body: &Bytes, out: &mut BytesMut) {
+fn put_member_report(
+    host: &impl PipelineHost,
+    tree: &DataTree,
+    ids: &[Id],
+    xid: i32,
+    body: &Bytes,
+    out: &mut BytesMut,
+) {
     let request = MemberReportRequest::from_bytes(body).map_err(|_| ErrorCode::MarshallingError);
     let json =
-        request.and_then(|request| host.member_report(tree, request.with_history).ok_or(ErrorCode::Unimplemented));
+        request.and_then(|request| host.member_report(tree, ids, request.with_history).ok_or(ErrorCode::Unimplemented));
     let code = json.as_ref().err().map_or(0, |code| code.code());
     put_reply(out, xid, tree.last_zxid(), code, |out| {
         if let Ok(json) = json {

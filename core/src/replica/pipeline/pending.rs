@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
-use crate::wire::OpCode;
+use crate::wire::{Id, OpCode};
 
 /// Number of pending requests at which backpressure starts.
 const MAX_PENDING_REQUESTS: usize = 1024;
@@ -28,6 +28,8 @@ pub struct PipelinedRequest<T> {
     pub op: Option<OpCode>,
     /// The host's state for this request.
     pub tag: T,
+    /// The connection's identities when the request arrived. A later login must not apply to it.
+    pub(super) ids: Arc<[Id]>,
     /// The number of bytes that this request counts for in the queue's limit.
     pub(super) bytes: usize,
     /// The record after the header. Empty once the request is dispatched.
@@ -212,7 +214,15 @@ mod tests {
     use super::*;
 
     fn request(xid: i32, bytes: usize, state: RequestState) -> PipelinedRequest<()> {
-        PipelinedRequest { xid, op: Some(OpCode::SetData), tag: (), bytes, body: Bytes::new(), state }
+        PipelinedRequest {
+            xid,
+            op: Some(OpCode::SetData),
+            tag: (),
+            ids: Arc::default(),
+            bytes,
+            body: Bytes::new(),
+            state,
+        }
     }
 
     fn push_dispatched(pending: &mut PipelineQueue<()>, bytes: usize, state: RequestState) {

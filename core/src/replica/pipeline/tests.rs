@@ -105,6 +105,27 @@ fn unknown_opcode_is_rejected_in_order_and_later_requests_are_discarded() {
     assert!(pipeline.is_closing());
 }
 
+/// Regression test: an `auth` request applied to the queued requests before it, so an `auth` ACL gained an identity.
+#[test]
+fn queued_requests_keep_the_identities_that_they_arrived_with() {
+    let (mut pipeline, mut host, shared) = setup();
+    let user = |name: &str| Id { scheme: "digest".to_owned(), id: format!("{name}:hash") };
+    host.ids = [user("alice")].into();
+    // `whoAmI` is never dispatched, so the second write stays queued behind it.
+    for (xid, op) in [(1, OpCode::SetData), (2, OpCode::WhoAmI), (3, OpCode::SetData)] {
+        let outcome = pipeline.submit(&mut host, &mut LazyTreeGuard::new(&shared), request(xid, op));
+        assert_eq!(outcome, PipelineSubmitOutcome::Accepted);
+    }
+    assert_eq!(pipeline.take_dispatched().len(), 1);
+    host.ids = [user("alice"), user("bob")].into();
+    host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
+    pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));
+    let replies = String::from_utf8_lossy(pipeline.output()).into_owned();
+    assert!(replies.contains("alice") && !replies.contains("bob"), "{replies:?}");
+    let write = pipeline.take_dispatched().into_iter().next().unwrap();
+    assert_eq!((write.xid, &write.ids[..]), (3, &[user("alice")][..]));
+}
+
 #[test]
 fn expensive_read_keeps_its_position_and_sets_its_watch_only_when_admitted() {
     for is_behind_a_write in [false, true] {

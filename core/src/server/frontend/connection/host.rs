@@ -332,8 +332,8 @@ impl PipelineHost for ConnectionContext {
             || registry.received.is_exceeded()
     }
 
-    fn member_report(&self, tree: &DataTree, with_history: bool) -> Option<Bytes> {
-        serde_json::to_vec(&report::build(&self.context, tree, &self.ids, with_history)).ok().map(Bytes::from)
+    fn member_report(&self, tree: &DataTree, ids: &[Id], with_history: bool) -> Option<Bytes> {
+        serde_json::to_vec(&report::build(&self.context, tree, ids, with_history)).ok().map(Bytes::from)
     }
 
     fn on_event(&mut self, frame: &[u8]) {
