@@ -1,6 +1,7 @@
 //! Parser for Java properties files, the format of `zoo.cfg` and of Java client configuration.
 //!
-//! Handles comments, escapes, continuation lines and all three separators. It does not interpret the keys.
+//! Handles comments, escapes, continuation lines and the three key separators (`=`, `:` and whitespace). It does not
+//! interpret the keys.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -14,7 +15,7 @@ pub struct PropertyEntry {
     pub value: String,
     /// The one-based number of the line on which the key begins.
     pub line: usize,
-    /// The part of the value before a `#` that follows whitespace, if there is one.
+    /// The part of the value before the first `#` that starts the value or follows whitespace, if there is one.
     ///
     /// The author probably meant a trailing comment, but Java supports only whole-line comments and treats it as part
     /// of the value.

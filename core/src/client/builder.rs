@@ -59,10 +59,11 @@ impl ClientBuilder {
 
     /// Sets the servers and an optional chroot, such as `h1:2181,h2:2181,[::1]/app`. The default port is 2181.
     ///
-    /// The client tries the hosts in a loop, each at least once per second, so it finds a restarted server quickly. If
-    /// a connection attempt has not completed after about 250 ms, the client tries the next host in parallel. If there
-    /// are other hosts to try, a server that accepts the connection gets just under a second to complete the handshake,
-    /// or 3 s for a new session. These timeouts grow when all servers are slow.
+    /// The client tries the hosts in a loop, normally each at least once per second, so it finds a restarted server
+    /// quickly. If a connection attempt has not completed after 750 ms divided by the number of hosts (at least 100
+    /// ms), the client tries the next host in parallel. If there are other hosts to try, a server that accepts the
+    /// connection gets up to 800 ms to complete the handshake, or up to 3 s for a new session. These handshake timeouts
+    /// grow when all servers are slow.
     ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports
     /// that](super::Client::unavailable_reason).

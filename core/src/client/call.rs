@@ -80,7 +80,8 @@ impl CallMeta {
         Error::for_call(cause, self.op, &self.path)
     }
 
-    /// Like [`CallMeta::error`], for the operation at index `at` of a multi.
+    /// Builds the error for the operation at index `at` of a multi, naming that operation's opcode and path. Falls back
+    /// to [`CallMeta::error`] if no operation is recorded at that index.
     pub(super) fn operation_error(&self, at: usize, cause: ErrorCause) -> Error {
         let sent = self.multi_ops.as_ref().and_then(|sent| sent.operations.get(at));
         let Some((op, path)) = sent else { return self.error(cause) };
@@ -93,7 +94,7 @@ impl CallMeta {
         R::from_bytes(&result.map_err(|cause| self.error(cause))?).map_err(|error| self.decode_error(error))
     }
 
-    /// Takes the watch that the call has set.
+    /// Takes the watch that the call has set. Fails with `Closed` if the call has none.
     pub(super) fn take_registration(&mut self) -> Result<WatchRegistration, Error> {
         self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(ErrorCause::Closed))
     }

@@ -59,7 +59,7 @@ impl EventKind {
 pub struct WatchedEvent {
     /// The kind of event.
     pub kind: EventKind,
-    /// The path of the affected znode, or the watched path for session events.
+    /// The path of the affected znode, or the watched path for `Resynced` and for events that end the session.
     pub path: String,
     /// The session state when the event arrived.
     pub state: State,

@@ -27,7 +27,8 @@ use super::{Error, SessionCredentials, State, StateWatch};
 use crate::wire::jute::Encode;
 use crate::wire::{Acl, OpCode, Zxid, path};
 
-/// How long work from [`Client::spawn`] may continue after the client has ended, to report that to its readers.
+/// How long work from [`Client::spawn`] may continue after the client has ended. This gives the work time to notify its
+/// consumers.
 const SPAWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A client of a ZooKeeper ensemble. One client can serve a process for its whole life.
@@ -72,7 +73,7 @@ pub(super) struct RequestDefaults {
     pub(super) max_request_bytes: usize,
     /// Default ACL for new znodes.
     pub(super) acl: Vec<Acl>,
-    /// Whether a request that failed because of an expiry can be retried in a new session.
+    /// Whether the client starts a new session after an expiry, so that a failed request can be retried there.
     pub(super) renews_sessions: bool,
 }
 
@@ -117,8 +118,8 @@ impl Client {
 
     /// Returns a handle that is bound to the client's newest session, even if this handle is bound to an older one.
     ///
-    /// Does not wait for that session to be established; calls are queued until it is. After any error or state that
-    /// reports an expiry, the result is a later session.
+    /// Does not wait for that session to be established; calls are queued until it is. Once an error or a state has
+    /// reported an expiry, this method never returns the expired session.
     ///
     /// # Errors
     /// Fails if the client has ended: it was closed, authentication failed, or its
@@ -244,7 +245,7 @@ impl Client {
     /// handle is bound to an earlier one, and no new session follows.
     ///
     /// Earlier calls complete first, and later calls fail with [`Error::is_closed`]. Closing a closed client does
-    /// nothing. Dropping the last clone of a client closes it in the same way.
+    /// nothing. Dropping the last handle of a client also closes it, but does not wait for pending cleanup.
     ///
     /// Pending cleanup, such as the release of a dropped durable lock, gets up to five seconds to finish first. The
     /// client still accepts calls during that time. See [`Client::delay_close`].
@@ -284,8 +285,9 @@ impl Client {
     /// each other.
     ///
     /// # Errors
-    /// Fails with [`Error::is_closed`] or [`Error::is_session_expired`] if the session has ended, is closing, or was
-    /// never established. If the session has expired, the client continues with its new session.
+    /// Fails with [`Error::is_closed`], [`Error::is_session_expired`] or [`Error::is_auth_failed`] if the session has
+    /// ended, is closing, or was never established. If the session has expired, the client continues with its new
+    /// session.
     ///
     /// # Cancel safety
     /// Dropping the future does not cancel the shutdown.
@@ -337,7 +339,8 @@ impl Client {
         self.shared().extensions.get_or_init(init)
     }
 
-    /// Like [`Client::extension`], but all sessions share the value. It is dropped with the client's last handle.
+    /// Returns this client's value of type `T`, creating it with `init` on first use. Unlike with
+    /// [`Client::extension`], all sessions share the value. It is dropped with the client's last handle.
     pub fn client_extension<T: Send + Sync + 'static>(&self, init: impl FnOnce() -> T) -> Arc<T> {
         self.inner.extensions.get_or_init(init)
     }
@@ -507,7 +510,8 @@ impl Drop for ClientInner {
 #[derive(Debug, Clone)]
 pub struct WeakClient {
     inner: Weak<ClientInner>,
-    /// Weak too, because the session's extensions store such handles.
+    /// The session that the handle is bound to, if any. The pointer is weak because a `WeakClient` may be stored in
+    /// that session's extensions, which would form a cycle.
     bound: Option<Weak<SharedSessionState>>,
     chroot: Chroot,
 }

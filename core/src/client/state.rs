@@ -19,7 +19,7 @@ use crate::wire::proto::PASSWORD_LENGTH;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// Establishing a session: the first one, or a new one after an expiry.
+    /// Establishing a session: the first one, a resumed one, or a new one after an expiry.
     Connecting,
     /// Connected to a read-write server.
     Connected,
@@ -70,9 +70,10 @@ impl State {
 #[derive(Debug, Clone)]
 pub struct StateWatch {
     receiver: watch::Receiver<PublishedSessionState>,
-    /// The `changes` count of the last state that this subscription has returned.
+    /// The sender's count of state changes, as of the last state that this subscription has returned or skipped.
     changes: u64,
-    /// The number of renewals that this subscription has returned or skipped.
+    /// The sender's count of expired and replaced sessions, up to the last one that this subscription has returned or
+    /// skipped.
     renewals: u64,
 }
 
@@ -146,7 +147,8 @@ pub(crate) struct SessionStateSender(watch::Sender<PublishedSessionState>);
 /// The latest state, and counters that let a slow reader catch up in constant memory.
 #[derive(Debug, Clone, Copy)]
 struct PublishedSessionState {
-    /// If the session is over in this state, no other state follows. A renewed expiry only counts in `renewals`.
+    /// The latest state. `Expired`, `Closed` and `AuthFailed` are final here. An expiry that a new session follows
+    /// increments `renewals` and sets `Connecting` instead.
     state: State,
     changes: u64,
     renewals: u64,

@@ -65,8 +65,8 @@ impl Client {
 impl Client {
     /// Returns the reason this client cannot make progress, or `None` if there is none.
     ///
-    /// The client also logs the reason as a [`tracing`](https://docs.rs/tracing) warning after one session timeout, and
-    /// then periodically.
+    /// The client also logs the reason as a [`tracing`](https://docs.rs/tracing) warning. An expiry is logged once.
+    /// Other reasons are logged after one session timeout, and then periodically.
     ///
     /// ```
     /// # use std::time::Duration;

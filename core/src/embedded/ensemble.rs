@@ -135,7 +135,8 @@ impl Ensemble {
         }
     }
 
-    /// Restarts a killed or stopped member from its data on disk. Does nothing if the member is running.
+    /// Restarts a killed or stopped member from its data on disk. Does nothing if the member is running. If the member
+    /// was paused when it stopped, its links stay blocked until `resume` is called.
     ///
     /// # Errors
     /// See [`server::Server::start`].
@@ -170,7 +171,8 @@ impl Ensemble {
         self.set_links(|from, to| side.contains(&from) != side.contains(&to), ProxyLinkState::BLOCKED);
     }
 
-    /// Blocks traffic from `from` to `to`. The opposite direction stays open.
+    /// Blocks traffic from `from` to `to`, and opens the opposite direction even if it was blocked. New connections
+    /// between the two members carry no data until both directions are open.
     pub fn mute(&self, from: ServerId, to: ServerId) {
         self.set_links(
             |source, target| (source, target) == (from, to),
@@ -273,7 +275,7 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Starts all members on the current tokio runtime and waits until all of them are serving.
+    /// Starts all members and waits until all of them are serving. The proxies run on the current tokio runtime.
     ///
     /// # Errors
     /// Returns [`EmbeddedError`] if a directory cannot be created or a port cannot be bound.

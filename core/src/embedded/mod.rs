@@ -25,8 +25,8 @@ use crate::server::{self, ServerConfig, ServerError};
 
 pub use ensemble::{Ensemble, EnsembleBuilder};
 
-/// Number of attempts to bind a port that is in use, and the delay between them. The total is far longer than a child
-/// process takes to reach `exec`.
+/// Number of attempts to bind a port that is in use, and the delay between them. A child process that is being spawned
+/// holds a stopped server's sockets until its `exec`, which takes far less than the total.
 const MAX_BIND_ATTEMPTS: usize = 10;
 const PORT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -41,7 +41,7 @@ pub struct Server {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedError {
-    /// The temporary directory could not be created.
+    /// The temporary directory could not be created, or an ensemble could not get ports for its members or proxies.
     #[error("cannot create a temporary directory: {0}")]
     Directory(#[from] std::io::Error),
     /// The server failed to start.
@@ -178,7 +178,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Starts the server on the current tokio runtime.
+    /// Starts the server, which serves its clients on its own threads.
     ///
     /// # Errors
     /// Returns [`EmbeddedError`] if the directory is unusable, the port is in use, or the minimum session timeout

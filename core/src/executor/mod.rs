@@ -1,10 +1,10 @@
 //! The executor that runs a server's connections, event loop and log writes.
 //!
-//! Waking a thread costs more than serving a request. So one thread normally runs every task. Only a lone writer on a
-//! standalone server also has its fsync here; `server::disk::dispatch` gives other fsyncs to the disk thread. More
-//! threads join in two cases:
+//! Waking a thread costs more than serving a request. So one thread normally runs every task. The log's fsync runs here
+//! only if a standalone server has a single writing client and a fast disk; `server::disk::dispatch` gives all other
+//! fsyncs to the disk thread. More threads join in two cases:
 //!
-//! - The tasks use up the running threads. Reads therefore scale over the cores.
+//! - The tasks keep the running threads busy most of the time. This lets reads scale across cores.
 //! - A task blocks, for example in an fsync. A watchdog thread takes over after [`worker::STALL_TIMEOUT`].
 //!
 //! Sockets and timers are tokio's. The executor owns a current-thread runtime, and whichever thread has no task to run

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The longest that an [`ExecutorTaskClass::Batch`] task waits for the other classes.
+/// The wait after which an [`ExecutorTaskClass::Batch`] or log task runs ahead of the other classes. Running tasks are
+/// not preempted, and `PRIORITY_QUOTA` takes precedence.
 const MAX_BATCH_DELAY: Duration = Duration::from_micros(200);
 /// The period over which CPU time is accounted.
 const WINDOW: Duration = Duration::from_millis(10);
@@ -19,7 +20,7 @@ const TARGET_UTILIZATION: f64 = 0.75;
 /// The scheduling class of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExecutorTaskClass {
-    /// A connection to another member. Runs before any client task.
+    /// A connection to another member. Runs before client tasks, within `CONSENSUS_QUOTA` and `PRIORITY_QUOTA`.
     Consensus,
     /// A client connection. These run in the order in which they were woken.
     Client,
@@ -129,8 +130,9 @@ impl<T> RunQueue<T> {
         !self.consensus.is_empty() || !self.batches.is_empty() || self.has_runnable_client()
     }
 
-    /// Returns true if waking a thread beyond the `awake` ones pays off, when a task of `class` is about to run. During
-    /// a batch task, the other thread can read the next requests.
+    /// Returns true if another thread should be woken, given that `awake` threads are working and a task of `class` is
+    /// about to run. The load must need more threads, and the new thread must have work: a waiting client task, or
+    /// reading the next requests while a batch task runs.
     pub(super) fn wants_another_thread(&self, awake: usize, class: ExecutorTaskClass) -> bool {
         awake < self.wanted_threads && (self.has_runnable_client() || class == ExecutorTaskClass::Batch)
     }

@@ -64,8 +64,8 @@ fn consensus_flood_leaves_half_the_time_to_clients() {
     assert_eq!(client_runs, 500);
 }
 
-/// Regression test: the event loop was overdue after each consensus task, and consensus never used up its own quota. No
-/// client task ran, so pings were not read.
+/// Regression test: consensus tasks alternated with the event loop (a batch task), so consensus never used up its
+/// quota. No client task ran, so pings were not read.
 #[test]
 fn consensus_and_event_loop_together_leave_time_to_clients() {
     let mut now = Instant::now();

@@ -23,8 +23,8 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2);
 /// The longest interval between two polls for I/O while tasks are ready. It bounds the time until a packet from another
 /// member is noticed.
 const MAX_POLL_INTERVAL: Duration = Duration::from_micros(500);
-/// A log write starts only if the last poll for I/O is more recent than this, so that it includes the requests that
-/// have just arrived.
+/// Before the log task runs, I/O is polled again if the last poll is older than this, so that the log write includes
+/// the requests that have just arrived.
 const LOG_POLL_INTERVAL: Duration = Duration::from_micros(20);
 /// Threads that client tasks cannot occupy: for a blocked log write, a blocked event loop, and consensus.
 const RESERVED_THREADS: usize = 3;
@@ -174,7 +174,8 @@ impl WorkerPool {
         Ok(())
     }
 
-    /// Starts a thread if the limit allows it. The executor also works with the threads that it has.
+    /// Starts a thread, unless `max_threads` is reached or a recent attempt failed. A failure is only logged, because
+    /// the executor can continue with its existing threads.
     fn try_add_thread(self: &Arc<Self>, state: &mut PoolState, role: PoolThreadRole) {
         if state.threads.len() < self.max_threads
             && Instant::now() >= state.next_spawn
@@ -276,7 +277,8 @@ impl WorkerPool {
         state
     }
 
-    /// Acts as the watchdog. Returns when the awake threads are blocked, after finding a successor.
+    /// Acts as the watchdog until the awake threads have stalled for `STALL_TIMEOUT` or the pool stops. After a stall,
+    /// wakes or starts another thread as the next watchdog, so that this one can run tasks.
     fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: PoolGuard<'a>) -> PoolGuard<'a> {
         state.watchdog = WatchdogState::Checking;
         while !state.is_stopped {

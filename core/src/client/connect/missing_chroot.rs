@@ -11,8 +11,8 @@ use crate::wire::Stat;
 /// Delay before checking the chroot again after a retryable error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Warns periodically until the chroot exists or the client ends. `first` is the initial `exists` call. Does not keep
-/// the client open.
+/// Warns periodically until the chroot exists, the client ends, or a check fails with a non-retryable error. `first` is
+/// the initial `exists` call. Does not keep the client open.
 pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<Stat>>) {
     let began = Instant::now();
     // The first check sets no watch, because the chroot almost always exists.

@@ -24,8 +24,8 @@ impl Client {
     /// [`Client::builder`] for non-default settings.
     ///
     /// # Errors
-    /// Fails immediately with [`Error::is_refused`] if every host refuses the connection, and with
-    /// [`Error::is_timeout`] if no session is established in time. Also fails if the connect string is invalid.
+    /// Fails immediately with [`Error::is_refused`] if every host refuses the connection or cannot be resolved, and
+    /// with [`Error::is_timeout`] if no session is established in time. Also fails if the connect string is invalid.
     pub async fn connect(connect_string: impl AsRef<str>) -> Result<Client, Error> {
         Client::builder().hosts(connect_string).connect().await
     }
@@ -134,10 +134,12 @@ impl ClientBuilder {
         self.start(SessionRenewalPolicy::Always)
     }
 
-    /// Spawns the session task. `renewal` applies to the first session, unless that is to be the only one.
+    /// Spawns the session task and returns the client. `renewal` decides whether a new session follows if the first one
+    /// expires. It is ignored for a single-session client.
     fn start(self, renewal: SessionRenewalPolicy) -> Result<Client, Error> {
         let (hosts, chroot) = connect_string::parse(&self.hosts)?;
-        // All sessions share this connector, so a renewal reads no certificates and cannot fail.
+        // All sessions share this connector, so starting a new session after an expiry cannot fail to load the
+        // certificates.
         let connector = self.build_connector()?;
         let executor = SessionExecutor::new(self.dedicated_thread)?;
         #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]

@@ -14,7 +14,7 @@ use crate::security::tls::TlsFailure;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ConnectFailure {
-    /// The connection attempt timed out.
+    /// The connection attempt timed out, or was still in progress when the client moved on to the next host.
     TimedOut,
     /// The connection was refused.
     Refused,
@@ -84,7 +84,7 @@ impl ConnectFailure {
         }
     }
 
-    /// Returns whether this is a specific reason for a server to close connections, as found with `srvr`.
+    /// Returns whether this failure explains why a server closes connections. Only a `srvr` probe finds such a reason.
     pub(crate) fn is_close_reason(self) -> bool {
         matches!(self, Self::NoQuorum | Self::Behind(_))
     }

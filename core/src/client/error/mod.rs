@@ -37,7 +37,7 @@ pub(super) enum ErrorCause {
     ConnectionLoss { may_have_applied: bool, reason: Option<Arc<str>> },
     /// A server reported that the session has expired.
     SessionExpired,
-    /// Like `SessionExpired`, for a call through an unbound handle, whose next call goes to a new session.
+    /// The session has expired, but the handle that made the call moves to a new session, so a retry can succeed.
     SessionReplaced,
     /// The client was closed.
     Closed,

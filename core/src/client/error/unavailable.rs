@@ -61,7 +61,8 @@ pub(crate) fn format_failures(hosts: &[HostFailure]) -> String {
     hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// The active wait labels of a client, with a reference count for each.
+/// The resources that the application is waiting for, as named with `Client::label_wait`. Each label has a count of its
+/// live guards.
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedResourceLabels(Mutex<BTreeMap<String, usize>>);
 

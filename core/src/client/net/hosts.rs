@@ -3,10 +3,10 @@
 use crate::client::{ConnectFailure, HostFailure};
 use crate::wire::HostPort;
 
-/// Environment variable that holds the default connect string for the shell, the benchmark and the recipes' ambient
-/// client.
+/// Environment variable that holds the default connect string for the command-line programs, and for recipes that are
+/// used without an explicit client. `Client` itself does not read it.
 pub const CONNECT_VARIABLE: &str = "MENAGERIE_CONNECT";
-/// Connect string used when `MENAGERIE_CONNECT` is not set.
+/// Connect string that the command-line programs and the recipes use if no argument or environment variable gives one.
 pub const DEFAULT_HOSTS: &str = "127.0.0.1:2181";
 
 /// The hosts of a connect string, shuffled once and then tried round-robin. This spreads clients across the ensemble

@@ -5,8 +5,9 @@ use crate::wire::OpCode;
 use crate::wire::proto::{ActionResponse, OperatorAction};
 
 impl Client {
-    /// Asks the session's server to perform `action`. Returns `None` if that server has no operator actions, like
-    /// ZooKeeper. A refusal is a response with an error code and a message.
+    /// Asks the session's server to perform `action`. Returns `None` if that server runs ZooKeeper, which has no
+    /// operator actions. If the server refuses the action, the result is still `Ok`, and the response holds an error
+    /// code and a message.
     ///
     /// # Errors
     /// Fails if the connection or the session is lost. The action may still have been performed.

@@ -248,8 +248,8 @@ pub(crate) fn set(path: String, data: Bytes, version: Version) -> impl Iterator<
     iter::once(write).chain(check)
 }
 
-/// Returns the operations that delete a znode. For an expected version of −1, a write first verifies the version and
-/// moves it to 0.
+/// Returns the operations that delete a znode. An expected version of −1 cannot be sent, so it becomes an unconditional
+/// write, a check for version 0 and a delete of version 0. The check passes only if the version was −1.
 pub(crate) fn delete(path: String, version: Version) -> impl Iterator<Item = MultiOp> {
     let write = (version == WRAPPED_VERSION).then(|| set(path.clone(), Bytes::new(), version));
     let version = if version == WRAPPED_VERSION { 0 } else { version.code() };

@@ -34,8 +34,9 @@ impl CreateOptions {
 
     /// Sets how long the znode lives after its last write while it has no children, from 1 ms to about 34 years.
     ///
-    /// Converts a persistent mode to its TTL form. The call fails with UNIMPLEMENTED unless the server has
-    /// `extendedTypesEnabled` set.
+    /// Converts a persistent mode to its TTL form. The create fails with BADARGUMENTS if the mode is ephemeral or
+    /// container, or if `ttl` is out of range. It fails with UNIMPLEMENTED unless the server has `extendedTypesEnabled`
+    /// set.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);

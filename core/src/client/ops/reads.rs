@@ -101,7 +101,7 @@ impl Client {
     /// Waits until the server has caught up with the leader.
     ///
     /// Reads issued after this call see every write that was acknowledged to any client before it. Requests execute in
-    /// call order, so the sync does not have to be awaited first. The server ignores `path`.
+    /// call order, so the sync does not have to be awaited first. `path` must be valid, but has no other effect.
     pub fn sync(&self, path: &str) -> Call<()> {
         self.path_only(OpCode::Sync, path, |meta, result| meta.decode::<PathRecord>(result).map(|_| ()))
     }
@@ -163,7 +163,7 @@ impl Client {
         self.submit_with_watch(op, kind, path, record, decode_reply)
     }
 
-    /// Queues a request that sets a watch if it succeeds.
+    /// Queues a request that sets a watch if it succeeds. An `exists` also sets its watch on NONODE.
     pub(super) fn submit_with_watch<T>(
         &self,
         op: OpCode,

@@ -24,7 +24,8 @@ const DELETE_OVERHEAD_BYTES: usize = 17;
 /// Bytes of a multi request besides its operations: the request header and the terminating header.
 const MULTI_OVERHEAD_BYTES: usize = 17;
 
-/// For each probed path, the number of the connection that was last probed, and whether its server has the path.
+/// Cache for `Client::is_announced`. Maps each probed path to the session's connection count at the last probe, and to
+/// whether that server had the path.
 #[derive(Default)]
 struct ExtensionSupport(Mutex<BTreeMap<&'static str, (u64, bool)>>);
 
@@ -50,7 +51,8 @@ pub struct ChildStream {
 impl Client {
     /// Returns the names of the znode's children as a stream, which holds one page of up to 1,000 names at a time.
     ///
-    /// ZooKeeper has no paging, so there the stream fetches all names with one [`Client::get_children`].
+    /// If the server does not offer paging, as on ZooKeeper, the stream fetches all names with one
+    /// [`Client::get_children`].
     pub fn children(&self, path: &str) -> ChildStream {
         let names = Vec::new().into_iter();
         ChildStream { client: self.clone(), path: path.to_owned(), names, cursor: Some(0), page: None }
@@ -58,8 +60,8 @@ impl Client {
 
     /// Deletes a znode and all its descendants in one transaction. Succeeds if the znode does not exist.
     ///
-    /// On ZooKeeper, this walks the subtree and sends one multi, which also needs read permission. It makes up to five
-    /// attempts if the subtree changes in between.
+    /// If the server does not offer recursive delete, as on ZooKeeper, this walks the subtree and sends one multi,
+    /// which also needs read permission. It makes up to five attempts if the subtree changes in between.
     ///
     /// # Errors
     /// Fails with NOTEMPTY if the subtree is too large for one transaction, and with NOAUTH if one of the deletes is
@@ -111,13 +113,14 @@ impl Client {
         multi.commit().await.map(drop)
     }
 
-    /// Returns whether the server offers the extensions.
+    /// Returns whether the server offers Menagerie's extension opcodes, such as paged listing and recursive delete.
     async fn has_extensions(&self) -> Result<bool, Error> {
         self.is_announced(EXTENSIONS_PATH).await
     }
 
-    /// Returns whether the server has `path`, by which it announces a set of opcodes. The server is asked once per
-    /// connection, because ZooKeeper closes a connection that sends an unknown opcode.
+    /// Returns whether a `getData` of `path` succeeds, which is how a server announces a set of extension opcodes. The
+    /// client must check before it sends one, because ZooKeeper closes the connection on an unknown opcode. The answer
+    /// is cached until the next reconnect.
     pub(super) async fn is_announced(&self, path: &'static str) -> Result<bool, Error> {
         let (support, connection) = (self.extension(ExtensionSupport::default), self.status().connections);
         let known = support.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).copied();
@@ -134,7 +137,8 @@ impl Client {
     }
 }
 
-/// Returns whether an extension was refused, because the client moved to another server after its probe.
+/// Returns whether the server refused an extension opcode. This can happen if the client has moved to another server
+/// since it checked for support.
 fn is_unimplemented(error: &Error) -> bool {
     error.code() == Some(ErrorCode::Unimplemented)
 }

@@ -25,11 +25,11 @@ pub struct VisitedNode {
 
 /// A depth-first traversal of a subtree: parents before their children, and children in name order.
 ///
-/// It implements `Stream`, and [`TreeWalk::next`] works without importing a trait. It prefetches the children of up to
-/// 64 znodes, and stores only the unvisited siblings along the current path.
+/// It implements `Stream`, and [`TreeWalk::next`] works without importing a trait. It prefetches the children of the
+/// next 64 known znodes, and stores only the unvisited siblings along the current path.
 ///
-/// A walk is not a snapshot. A znode deleted before the walk reaches it is skipped. A znode created during the walk is
-/// visited if its parent has not been listed yet.
+/// A walk is not a snapshot. A znode that is deleted before its children have been fetched is skipped. A znode created
+/// during the walk is visited if its parent has not been listed yet.
 ///
 /// Errors are yielded as items and do not end the walk. After a [retryable](Error::is_retryable) error, such as
 /// connection loss, the walk retries the same znode. After any other error, such as NOAUTH, it skips that znode and its

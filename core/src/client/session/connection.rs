@@ -39,8 +39,8 @@ const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
-    /// Handles the first connection attempt to succeed by sending the connect request. The SASL exchange, if any, runs
-    /// after the handshake.
+    /// Sends the connect request on the first connection that opens. The SASL exchange, if any, runs after the
+    /// handshake.
     pub(in crate::client) fn on_connected(
         &mut self,
         now: SessionTime,
@@ -213,8 +213,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
         self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
-        // A server that requires authentication renews the session only once it has the credentials. The reply to
-        // them extends the validity.
+        // A server that requires authentication renews the session only once it has the credentials. So after a
+        // reconnect with credentials, the auth reply extends `valid_until`, and the handshake does not.
         if self.can_extend_validity() && (!is_reconnect || self.auths.is_empty()) {
             self.valid_until = Some(sent_at + self.timeout);
         }
@@ -226,8 +226,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
     }
 
-    /// Returns whether replies from the current server prove that the session is alive. A read-only server does not
-    /// learn that the quorum has expired a session.
+    /// Returns whether replies from the current server prove that the session is alive. Replies from a read-only server
+    /// do not, unless it created the session, because it does not learn that the quorum has expired a session.
     pub(super) fn can_extend_validity(&self) -> bool {
         !self.is_global || self.state != State::ConnectedReadOnly
     }

@@ -19,7 +19,7 @@
 //!
 //! With SASL, the client authenticates between `Handshake` and `Up` on every connection.
 //!
-//! Times are measured from the start of the session task. Only a server can declare the session expired.
+//! Times are measured from when the driver starts this session. Only a server can declare the session expired.
 
 mod closing;
 mod connection;
@@ -170,7 +170,8 @@ pub(super) struct ClientSession<T, W> {
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
-    /// Whether the whole ensemble knows the session. False for a session created on a read-only server.
+    /// Whether the whole ensemble knows the session. False until a new session is established, and for a session
+    /// created on a read-only server.
     is_global: bool,
     /// The negotiated timeout, or the requested one until the first handshake.
     timeout: Duration,
@@ -187,7 +188,7 @@ pub(super) struct ClientSession<T, W> {
     round_began: SessionTime,
     /// Number of handshake timeouts since a server last answered a request.
     handshake_timeouts: u32,
-    /// The current outage. `None` while connected or closing.
+    /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
     outage: Option<OutageState>,
     /// Whether the session ended before its timeout could have elapsed.
     expired_early: bool,
@@ -214,7 +215,7 @@ pub(super) struct ClientSession<T, W> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionState {
-    /// All hosts failed. The next round starts at `until`.
+    /// Backing off, because all hosts failed or the session has a start delay. The next round starts at `until`.
     Waiting { until: SessionTime },
     /// A connection attempt is in progress. The next host is tried at `until`.
     Connecting { until: SessionTime },

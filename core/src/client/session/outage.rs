@@ -10,7 +10,7 @@ use crate::client::{ConnectFailure, State};
 use crate::wire::HostPort;
 
 /// Time into an outage after which hosts that close the connection are probed with `srvr`. Most leader elections finish
-/// sooner.
+/// sooner. Half the session timeout is used if that is shorter.
 const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// State of a period during which the session is not connected to any server.

@@ -11,7 +11,7 @@ use super::request::{
     CallResponder, QueuedRequest, SessionControlRequestKind, SessionTime, WatchRequest, append_frame,
 };
 
-/// Factor by which the queue may grow after a sweep before abandoned requests are swept again.
+/// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
 const SWEEP_FACTOR: usize = 2;
 /// Minimum queue length that triggers a sweep.
 const MIN_SWEEP_LEN: usize = 64;
@@ -61,7 +61,8 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
         self.outstanding.len()
     }
 
-    /// Pops the next request that is not abandoned. The watches of skipped requests are added to `dropped`.
+    /// Pops the next request whose caller has not dropped or cancelled it. The watches of skipped requests are added to
+    /// `dropped`.
     pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<QueuedRequest<T, W>> {
         loop {
             let request = self.queued.pop_front()?;

@@ -104,7 +104,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             _ => {}
         }
         if self.closing.is_none() && reports_expiry(code, request.write, &record) {
-            // End the session first, so that the caller finds its successor in place.
+            // End the session before failing the call, so that the next session exists when the caller retries.
             self.expire(now);
             return self.complete(request.responder, Err(ErrorCause::SessionExpired));
         }
@@ -153,7 +153,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
     }
 
-    /// Extends the session's validity after a reply to a request sent at `sent_at`, and resets the backoff.
+    /// Records a reply to a request sent at `sent_at`. Extends `valid_until` if the reply proves that the session is
+    /// alive, and resets the reconnect backoff once all watches are restored.
     fn acknowledge(&mut self, sent_at: Option<SessionTime>) {
         if self.pending_control.rewatches.is_empty() {
             self.reset_backoff();

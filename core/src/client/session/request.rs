@@ -14,7 +14,8 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::RequestHeader;
 use crate::wire::{HostPort, OpCode, Zxid, frame};
 
-/// Time elapsed since the session task started. This is the state machine's only notion of time.
+/// Time elapsed since the session task started the current session, including system sleep. This is the state machine's
+/// only notion of time.
 pub(crate) type SessionTime = Duration;
 
 /// The undecoded result of a call: the reply body, or the cause of failure.
@@ -65,7 +66,7 @@ pub(crate) struct QueuedRequest<T, W> {
     pub(crate) special: Option<SessionControlRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
-    /// The watch to register if the request succeeds.
+    /// The watch to register if the request succeeds, or if an `exists` finds no znode.
     pub(crate) watch: Option<WatchRequest<W>>,
 }
 

@@ -1,7 +1,7 @@
 //! Voluntary server switches: from a read-only to a read-write server, and after a change of the host list.
 //!
-//! To avoid failing any call, the session stops sending requests and waits for the outstanding replies before it
-//! disconnects.
+//! To avoid failing calls, the session stops sending requests and waits for the outstanding replies before it
+//! disconnects. It waits for at most a third of the session timeout.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ use crate::wire::{HostPort, Secret, Zxid};
 
 /// A session that expires sooner than this after its start makes the client back off.
 const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(1);
-/// Bounds on the delay before the next session, while sessions keep expiring early.
+/// Bounds on the delay before the next session, while sessions keep expiring within `MIN_STABLE_LIFETIME`.
 const MIN_RENEWAL_DELAY: Duration = Duration::from_millis(20);
 const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 
@@ -32,8 +32,8 @@ pub(crate) struct ClientSessionChain {
     head: RwLock<ClientSessionChainHead>,
     /// The state that unbound handles report.
     pub(crate) state: SessionStateSender,
-    /// Has no permits, and is closed when the client ends. Unlike `state`, it wakes waiters only once and in a fixed
-    /// order, which keeps simulations deterministic.
+    /// Signals the end of the client: the semaphore has no permits, and is closed when the client ends. Unlike `state`,
+    /// it wakes waiters only once and in a fixed order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
     pub(crate) wait_labels: Arc<AwaitedResourceLabels>,
     pub(crate) clock: SleepClock,
@@ -45,7 +45,7 @@ struct ClientSessionChainHead {
     settings: SessionSettings,
     /// Whether the application has closed or dropped the client.
     is_closed: bool,
-    /// The delay before the next session, if the current one expires early.
+    /// The delay before the next session, if the current one expires within `MIN_STABLE_LIFETIME`.
     backoff: Duration,
 }
 

@@ -29,7 +29,8 @@ impl SleepClock {
         (self.0)()
     }
 
-    /// Returns the recorded instant, moved earlier by the time slept since it was recorded.
+    /// Returns the recorded instant, moved earlier by the time slept since it was recorded. Returns `None` if `Instant`
+    /// cannot represent the result.
     pub(crate) fn instant(&self, moment: SleepAwareInstant) -> Option<Instant> {
         moment.instant.checked_sub(self.slept().saturating_sub(moment.slept))
     }

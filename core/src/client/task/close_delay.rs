@@ -16,12 +16,13 @@ pub struct ClientCloseDelayGuard {
     _receivers: Vec<watch::Receiver<()>>,
 }
 
-/// Counts the guards of one client, or of all clients that share their threads. Clones share the count.
+/// Counts the live `ClientCloseDelayGuard` values of one client, or of all clients that share their threads. Clones
+/// share the count.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClientCloseDelayCounter {
-    /// Each guard holds a receiver.
+    /// A channel that is used only for counting: each guard holds one of its receivers.
     guards: watch::Sender<()>,
-    /// The end of the wait, which the first waiter sets for all.
+    /// When to stop waiting for the guards. The first call to `wait` sets it, and later calls share it.
     deadline: Arc<OnceLock<Instant>>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! All clients that were created in one runtime share two threads. The *session thread* does their I/O and sends their
 //! heartbeats. The *background thread* runs work that may call application code, such as a codec, and starts on first
-//! use. Both stop when the last client has ended, or when that runtime shuts down.
+//! use. Both stop when the last client has been dropped and its tasks have finished, or when that runtime shuts down.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak, mpsc};
@@ -93,7 +93,8 @@ impl SessionExecutor {
         ClientCloseDelayGuard::new(self.threads.iter().map(|threads| &threads.close_delays).chain([&self.close_delays]))
     }
 
-    /// Calls `close` once this client's [`ClientCloseDelayGuard`] guards allow it, which is at once if there are none.
+    /// Calls `close` once every [`ClientCloseDelayGuard`] of this client has been dropped, or after `MAX_CLOSE_DELAY`.
+    /// Calls it immediately if there is no guard.
     pub(crate) fn after_close_delays(&self, close: impl FnOnce() + Send + 'static) {
         if self.close_delays.is_empty() {
             return close();

@@ -40,7 +40,8 @@ const MAX_COMMANDS_PER_ITERATION: usize = 4096;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionRenewalPolicy {
     Always,
-    /// Only the expiry of a session that this client has been connected to. `ClientBuilder::connect` reports any other.
+    /// Start a new session only if this client was connected to the expired one. `ClientBuilder::connect` uses this, so
+    /// that it fails if the session to resume has already expired.
     OnceConnected,
     Never,
 }
@@ -143,7 +144,8 @@ impl SessionDriver {
 
     /// Runs the session until it ends.
     async fn run(&mut self) {
-        // Start the clock here, because the runtime that created the driver may have a different one.
+        // Take the start time here, because the runtime that created the driver may have a different tokio clock, such
+        // as a paused one.
         (self.start, self.slept) = (Instant::now(), self.chain.clock.slept());
         let mut timer = Box::pin(tokio::time::sleep_until(self.start));
         loop {
@@ -255,7 +257,7 @@ impl SessionDriver {
         }
     }
 
-    /// Logs an outage warning with the host failures and wait labels.
+    /// Logs an outage warning with each host's failure and the resources that the application is waiting for.
     fn warn_outage(&self, waited: Duration) {
         let snapshot = self.session.snapshot();
         tracing::warn!(
@@ -341,11 +343,12 @@ impl SessionDriver {
     }
 }
 
-/// Completes every remaining call and watch, so that none hangs. If the runtime drops the task early, also closes the
-/// session.
+/// Completes every remaining call and watch, so that none hangs. If the runtime drops the task early, also sends
+/// `closeSession` if it can do so without waiting.
 impl Drop for SessionDriver {
     fn drop(&mut self) {
-        // Calls that are still wanted, such as the delete of a durable lock, go out before the close.
+        // Queue the remaining calls, such as the delete that releases a lock, so that they can be sent before
+        // `closeSession`.
         while let Ok(command) = self.commands.try_recv() {
             self.session.handle(self.now(), command);
         }
