@@ -16,8 +16,8 @@ const MAX_BYTES: usize = 16 << 20;
 pub(super) struct OutputBacklog {
     entries: VecDeque<zab::ZabOutput>,
     bytes: usize,
-    /// Number of queued entries for each link that has a snapshot queued. Later packets on such a link must not
-    /// overtake the snapshot.
+    /// Number of queued entries per link. A link is listed from the time a snapshot for it is queued until all its
+    /// entries are processed, so that later packets cannot overtake the snapshot.
     queued_per_link: BTreeMap<LinkId, usize>,
     /// Number of queued role changes.
     role_changes: usize,

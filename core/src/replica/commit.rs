@@ -60,8 +60,8 @@ impl Replica {
         self.leading.close_queue.applied(last);
     }
 
-    /// Charges a session of this member for the subtrees of a recursive delete that failed. The leader may have walked
-    /// them, but the transaction holds only error codes.
+    /// If `record` is the failed result of a recursive delete by a client of this member, adds the size of the subtrees
+    /// to that session's load. The leader may have walked them, but the transaction holds only error codes.
     fn record_failed_walk(&mut self, tree: &DataTree, record: &TxnRecord, origin: &TxnOrigin) {
         let TxnOrigin::Request { steps: Some(steps), .. } = origin else { return };
         let txns = if let Txn::Multi(txns) = &record.txn { txns } else { std::slice::from_ref(&record.txn) };
@@ -369,7 +369,8 @@ impl Replica {
     }
 
     /// Returns the proposal for a committed zxid: the one kept by this leader, or else one decoded from `payload`.
-    /// Returns `None` if the transaction is already applied.
+    /// Returns `None` if the transaction is already applied, and an error if `payload` cannot be decoded or has another
+    /// zxid.
     fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<PendingTxn>, FatalError> {
         if let Some(own) = self.leading.proposals.pop_front_if(|proposal| proposal.record.header.zxid == zxid) {
             return Ok(Some(own));
@@ -426,8 +427,8 @@ impl Replica {
         self.replies.flush(shared.sink(), false);
     }
 
-    /// Produces `reply` from `tree`. The caller holds the tree lock, so the reply follows the events for all changes
-    /// that it shows, and precedes any event from a watch that it sets.
+    /// Builds `reply` from the current `tree` and adds it to the reply batch. The caller holds the tree lock, so the
+    /// reply follows the events for all changes that it shows, and precedes any event from a watch that it sets.
     pub(super) fn send_deferred_reply(&mut self, tree: &DataTree, reply: DeferredReply) {
         let conn = match reply {
             DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. }) => conn,
@@ -446,7 +447,8 @@ impl Replica {
             }
             DeferredReply::Read(ReplicaRequest { session, xid, op, ids, body, .. }) => {
                 let caller = ReadContext { conn, session, ids: &ids, auth: &self.config.auth };
-                // Only `setWatches` can close the connection, and it is never dispatched.
+                // The result can be ignored: only `setWatches` asks to close the connection, and the connection's task
+                // always serves that request itself.
                 read::serve(&self.shared, tree, caller, xid, op, &body, out);
             }
             DeferredReply::LocalSession(_) => {}

@@ -12,8 +12,9 @@ use crate::wire::quorum::DigestVerdict;
 use crate::wire::txn::{DIGEST_VERSION, TxnRecord};
 use crate::zab::{RecentLog, ZabInput, ZabRole};
 
-/// Under a ZooKeeper leader, mismatches are reported once they have lasted for this many transactions and ticks. Such a
-/// leader carries a miscalculated digest forward only until it has no outstanding proposals.
+/// Under a leader that does not compare trees, such as a ZooKeeper server, mismatches are reported only once they have
+/// lasted for this many transactions and ticks. A ZooKeeper leader carries a miscalculated digest forward only until it
+/// has no outstanding proposals.
 const MIN_UNCONFIRMED_TXNS: u64 = 16;
 const MIN_UNCONFIRMED_TICKS: u64 = 5;
 
@@ -22,7 +23,8 @@ const MIN_UNCONFIRMED_TICKS: u64 = 5;
 pub(super) struct DigestCheck {
     /// Whether the tree may reflect transactions after the last applied one. Such a tree is never served.
     pub(super) is_fuzzy: bool,
-    /// Whether new clients are refused because the tree is suspect and the verdict is outstanding.
+    /// Whether new clients are refused: the leader's comparison of the members' trees is outstanding, or has found this
+    /// member's tree to be wrong.
     pub(super) awaits_verdict: bool,
     is_disputed: bool,
     /// Set while the latest digest in a transaction differs from the tree's.
@@ -33,7 +35,7 @@ pub(super) struct DigestCheck {
 #[derive(Debug, Default)]
 struct DigestMismatchRun {
     txns: u64,
-    /// The time of the first one, in monotonic milliseconds.
+    /// The time of the first mismatch, or of the start of serving if that is later, in monotonic milliseconds.
     since_ms: u64,
     is_logged: bool,
     /// Whether a quorum has confirmed the tree, which means that the digests in the transactions are wrong.
@@ -56,7 +58,8 @@ impl DigestCheck {
 }
 
 impl Replica {
-    /// Compares the digest in `record` with `actual`, the tree's digest after applying it.
+    /// Compares the digest in `record` with `actual`, the tree's digest after applying it. A mismatch while serving is
+    /// counted and logged, and makes the leader compare the members' trees if it can.
     pub(super) fn check_digest(&mut self, record: &TxnRecord, actual: u64) {
         let Some(expected) = digest_in(record).filter(|_| self.config.digest_enabled) else { return };
         if expected == actual {
@@ -99,14 +102,15 @@ impl Replica {
         self.publish_tree_status();
     }
 
-    /// Forgets all results, because the tree is about to be replaced by one from a fuzzy snapshot.
+    /// Discards all digest check results, because the tree is about to be replaced by one from a fuzzy snapshot.
     pub(super) fn reset_digest_check(&mut self) {
         self.digests = DigestCheck { is_fuzzy: true, ..DigestCheck::default() };
         self.publish_tree_status();
     }
 
-    /// Marks the tree as exact when the member starts to serve. A leader allows that only after sending every commit
-    /// that its snapshot may reflect.
+    /// Marks the tree as no longer fuzzy when the member starts to serve. A leader allows serving only after sending
+    /// every commit that its snapshot may reflect. If the digests still differ, requests a comparison of the members'
+    /// trees.
     pub(super) fn end_fuzzy_replay(&mut self) {
         if std::mem::take(&mut self.digests.is_fuzzy) {
             // The digests recorded so far match no real state.
@@ -127,7 +131,8 @@ impl Replica {
         }
     }
 
-    /// Answers Zab's request for the tree's digest at `zxid`.
+    /// Answers Zab's request for the tree's digest at `zxid`. The answer is `None` if the tree is fuzzy or at another
+    /// zxid.
     pub(super) fn on_digest_requested(&mut self, zxid: Zxid) {
         let digest = (self.applied == zxid && !self.digests.is_fuzzy).then(|| self.shared.tree().digest());
         self.peer.handle(self.now.monotonic_ms, ZabInput::Digest { zxid, digest });

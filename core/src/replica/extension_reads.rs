@@ -1,5 +1,5 @@
-//! The reads that ZooKeeper does not have: the announcements, `filteredList`, ClickHouse Keeper's form of `multiRead`,
-//! and paged listing.
+//! The reads that ZooKeeper does not have: `filteredList`, ClickHouse Keeper's form of `multiRead`, paged listing, and
+//! the *announcements*, which are virtual znodes from which clients learn that the extensions are available.
 
 use std::borrow::Cow;
 
@@ -25,8 +25,9 @@ const MAX_PAGE_BYTES: usize = 64 << 10;
 /// The share of a `multiRead`'s size limit that each listed child uses, in bytes, even if a filter omits it.
 const VISITED_CHILD_BYTES: usize = 4;
 
-/// Answers a `getData` of a path that has no znode. The announcements are not stored in the tree, so they affect
-/// neither the digest nor snapshots.
+/// Answers a `getData` of a path that has no znode, if the path is an *announcement*: a virtual znode that shows
+/// support for the extensions. Announcements are not stored in the tree, so they affect neither the digest nor
+/// snapshots.
 ///
 /// # Errors
 /// `NONODE`, unless `path` is an announcement that this member makes.
@@ -90,8 +91,8 @@ impl<'a> ZnodeReadRequest<'a> {
 
 /// Serves a `multiRead` as ClickHouse Keeper does. `readable` looks up a znode and checks the caller's permission.
 ///
-/// Unlike in ZooKeeper, a failed read keeps its opcode and has no record. The requests can be identical, so the
-/// connection determines the form.
+/// Unlike in ZooKeeper, the result of a failed read keeps its opcode and has no record. The request is the same for
+/// both forms, so Keeper's form is used for connections that have read Keeper's feature flags.
 ///
 /// # Errors
 /// `MARSHALLINGERROR` if the request is malformed or the reply would exceed `max_bytes`.

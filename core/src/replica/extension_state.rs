@@ -1,7 +1,8 @@
 //! Whether this member announces the protocol extensions, and which connections use ClickHouse Keeper's `multiRead`.
 //!
-//! Only the announcement depends on the other members. A connection that has seen it can keep using the extensions
-//! after a ZooKeeper server has joined, because they are logged as ordinary transactions.
+//! The extensions are announced only while all connected members run Menagerie. A connection that has seen the
+//! announcement can keep using them after a ZooKeeper server has joined, because they are logged as ordinary
+//! transactions.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

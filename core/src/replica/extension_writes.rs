@@ -74,7 +74,7 @@ impl WriteValidator<'_> {
         while let Some(parent) = paths.get(next).cloned() {
             next += 1;
             let count = pending.node(tree, &parent).map_or(0, |node| node.children as usize);
-            // The permission comes first, because `NOTEMPTY` reveals the number of children.
+            // Check the permission before the limit, because `NOTEMPTY` reveals the number of children.
             if count > 0 {
                 self.checked_node(&parent, Perms::DELETE)?;
             }
@@ -129,7 +129,8 @@ pub(super) enum OpResultMapping {
     RemoveRecursive(RemoveRecursiveRequest),
 }
 
-/// Returns a step for each operation, or `None` if the request has only operations that ZooKeeper has too.
+/// Returns how to derive each operation's result from the transaction, or `None` if the multi has only operations that
+/// ZooKeeper has too.
 pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[OpResultMapping]>> {
     let is_extension = |op: &MultiOp| {
         matches!(op.op_code(), OpCode::CreateIfNotExists | OpCode::CheckNotExists | OpCode::RemoveRecursive)
@@ -154,7 +155,8 @@ pub(super) fn visited_znodes(tree: &DataTree, steps: &[OpResultMapping], max: us
     })
 }
 
-/// Returns one result per step. `standard` converts an outcome as for an ordinary multi.
+/// Returns the result of each requested operation, given its mapping in `steps` and the applied `txns` with their
+/// `outcomes`. `standard` converts an outcome as for an ordinary multi.
 pub(super) fn results(
     steps: &[OpResultMapping],
     txns: &[Txn],
@@ -166,7 +168,8 @@ pub(super) fn results(
         _ => None,
     });
     if let Some(err) = failure.filter(|_| txns.len() != steps.len()) {
-        // Only the data size limit rejects a multi after its subtrees were expanded. It blames the last write.
+        // Only the data size limit rejects a multi after its recursive deletes were expanded. Report the error for the
+        // last operation that can add data.
         let adds_data = |step: &OpResultMapping| {
             !matches!(step, OpResultMapping::DeleteOrCheck | OpResultMapping::RemoveRecursive(_))
         };

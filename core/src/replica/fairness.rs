@@ -4,7 +4,8 @@
 //! committed transaction, so [`ClientLoad`] also knows the sessions of other members. A heavy client is therefore
 //! slowed down on its own member, before its requests reach any queue that they would share with other clients.
 //!
-//! Nothing is restricted unless a lighter session has written within `ACTIVE_MS`. Otherwise:
+//! The following limits apply to a session only while another session with a lighter load has written within
+//! `ACTIVE_MS`:
 //!
 //! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`WriteWindow`]);
 //! - a request above `HUGE_COST` delays the session's next such request, in proportion to its cost. It cannot be
@@ -36,11 +37,11 @@ const MAX_PAUSE_MS: u64 = 2_000;
 const PAUSE_ALLOWANCE_MS: u64 = 2_000;
 /// A session is *heavy* if its consecutive transactions in one batch of commits cost more than this.
 const MAX_LIGHT_COST: u64 = 32;
-/// A heavy session still counts as lighter than one whose peak cost is this many times its own.
+/// A heavy session still counts as lighter than another session whose peak cost is at least this many times its own.
 const LIGHTER_FACTOR: u64 = 8;
 /// How long a session counts as active after a write.
 const ACTIVE_MS: u64 = 1_000;
-/// How long a session counts as heavy. This exceeds the longest pause.
+/// How long a session counts as heavy after its last expensive batch or read. This exceeds `MAX_PAUSE_MS`.
 const HEAVY_MS: u64 = 5_000;
 
 const WRITE_BYTES_PER_COST: usize = 256;
@@ -77,8 +78,8 @@ impl WriteWindow {
         1 + (bytes / bytes_per_cost) as u64
     }
 
-    /// Returns the least cost to assume for the write with this `body`. A recursive delete counts as huge, also in a
-    /// small multi.
+    /// Returns the least cost to assume for the write with this `body`: `HUGE_COST` for a large multi or any request
+    /// that contains a recursive delete, and 0 otherwise.
     pub fn min_cost(op: OpCode, body: &Bytes) -> u64 {
         let is_huge = match op {
             OpCode::Multi => Self::estimate(op, body.len()) >= HUGE_COST || has_recursive_delete(body),
@@ -156,7 +157,7 @@ struct HeavySession {
     peak_cost: u64,
     heavy_until_ms: u64,
     active_until_ms: u64,
-    /// The end of the pause, plus [`PAUSE_ALLOWANCE_MS`].
+    /// The time until which the session's next huge request must wait, plus [`PAUSE_ALLOWANCE_MS`].
     repaid_ms: u64,
 }
 
@@ -167,7 +168,7 @@ impl ClientLoad {
         is_huge.then(|| self.lock().pause_end_ms(session, now_ms)).flatten().map_or(now_ms, |end| end.max(now_ms))
     }
 
-    /// Records a read that this member has served.
+    /// Records a read that this member has served. Only a read above `HUGE_COST` counts as load.
     pub fn record_read(&self, session: i64, read_cost: usize, now_ms: u64) {
         let cost = (read_cost / READ_COST_PER_COST) as u64;
         if cost > HUGE_COST {
@@ -237,7 +238,8 @@ impl ClientLoadState {
         self.light.iter().any(|(session, until_ms)| *session != except && *until_ms > now_ms)
     }
 
-    /// Returns the end of the session's pause, which may have passed, or `None` if no lighter session is writing.
+    /// Returns the time until which the session's next huge request must wait, which may have passed. Returns `None` if
+    /// no lighter session is writing.
     fn pause_end_ms(&self, session: i64, now_ms: u64) -> Option<u64> {
         let (peak_cost, repaid_ms) = self.heavy.get(&session).map_or((0, 0), |own| (own.peak_cost, own.repaid_ms));
         let is_lighter =

@@ -14,20 +14,22 @@ use crate::zab::{ZabInput, ZabRole};
 /// How far a member lags. All times are in monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct StalenessTracker {
-    /// Zab's role, which a learner adopts only once it has caught up. `None` without a leader, and when standalone.
+    /// Zab's current role. On a learner, the replica adopts this role only once it has caught up. `None` without a
+    /// leader, and when standalone.
     role: Option<ZabRole>,
     /// The time at which this member stops serving, or `None` if it has stopped or not yet started.
     serves_until_ms: Option<u64>,
     /// The send times of the unanswered probes, oldest first, each with the connection that waits for it.
     probes: VecDeque<(u64, Option<ConnId>)>,
     next_probe_ms: u64,
-    /// The shortest round trip in this role, starting with the duration of the synchronization.
+    /// The shortest round-trip time of a probe in this role. It starts as the duration of the synchronization with the
+    /// leader.
     min_round_trip_ms: u64,
     /// Whether this member has left its leader because it kept falling behind.
     has_fallen_behind: bool,
-    /// The earliest time at which to start serving.
+    /// The earliest time at which to start serving. Set after this member has left a leader because it fell behind.
     not_before_ms: u64,
-    /// The time up to which session deadlines have been extended.
+    /// The time up to which this leader has extended the session deadlines while it was not serving.
     sessions_extended_to_ms: u64,
 }
 
@@ -59,13 +61,15 @@ impl Replica {
             self.shared.set_fresh_until(0);
         }
         if matches!(role, ZabRole::Leading { .. }) {
-            // A quorum has confirmed this leader since the role started, unless that time belongs to a later role.
+            // A quorum has confirmed this leader since `started_ms`, so its state is at least that recent. If more role
+            // changes may be queued, `started_ms` may belong to a later role and proves nothing.
             if !self.backlog.has_role_change() && !self.backlog.has_barrier() {
                 self.on_fresh_as_of(started_ms);
             }
             self.adopt_zab_role();
         } else if has_fallen_behind {
-            // A snapshot catches up at once. Wait until it is clear that this member also keeps up.
+            // This member fell behind before, and a snapshot hides that for a moment. Delay serving by `syncLimit` to
+            // see whether it now keeps up.
             self.freshness.not_before_ms = now_ms + self.peer.sync_limit_ms();
         }
         self.probe();
@@ -97,7 +101,8 @@ impl Replica {
         }
     }
 
-    /// Makes the next probe due at once. [`super::SharedReplicaState::has_caught_up_to`] shows its answer.
+    /// Makes the next staleness probe to the leader due at once. Once it is answered,
+    /// [`super::SharedReplicaState::has_caught_up_to`] is true for all times before it was sent.
     pub fn request_probe(&mut self) {
         self.freshness.next_probe_ms = 0;
     }
@@ -106,14 +111,16 @@ impl Replica {
         self.probe_for(None);
     }
 
-    /// Sends a probe. Its answer retries the postponed connect request of `waiting`.
+    /// Sends a staleness probe to the leader, whose answer retries the postponed connect request of `waiting`. Sends
+    /// nothing if a role change is queued, or if the oldest probe is overdue, which is reported to Zab instead.
     pub(super) fn probe_for(&mut self, waiting: Option<ConnId>) {
         let now_ms = self.now.monotonic_ms;
         self.freshness.next_probe_ms = now_ms + (self.config.tick_ms / 2).max(1);
         if self.backlog.has_role_change() {
             return;
         }
-        // A learner that is catching up has ever shorter round trips. If they grow, a snapshot may be faster.
+        // Round trips get shorter while a learner catches up. If they grow instead, it is falling behind, and a new
+        // synchronization with a snapshot may be faster.
         let limit_ms = self.freshness.min_round_trip_ms + self.peer.init_limit_ms().max(self.peer.sync_limit_ms());
         if self.freshness.probes.front().is_some_and(|(sent_ms, _)| now_ms > sent_ms + limit_ms) {
             self.freshness.has_fallen_behind = !self.is_leader();
@@ -135,7 +142,8 @@ impl Replica {
         }
     }
 
-    /// Extends the time for which this member serves. Resuming needs half the lag of stopping, to avoid flapping.
+    /// Records that the state is current as of `as_of_ms`, which lets this member serve until `syncLimit` after that
+    /// time. A member that is not serving starts only if it lags by at most half of `syncLimit`, to avoid flapping.
     fn on_fresh_as_of(&mut self, as_of_ms: u64) {
         let (now_ms, limit_ms) = (self.now.monotonic_ms, self.peer.sync_limit_ms());
         if self.freshness.serves_until_ms.is_none() {
@@ -146,7 +154,7 @@ impl Replica {
                 tracing::info!("this member has caught up; serving again");
             }
         }
-        // No other member can commit without a member that is a quorum by itself.
+        // A member that is a quorum by itself cannot become stale, because nothing commits without it.
         let until_ms = if self.peer.is_quorum_by_itself() { u64::MAX } else { as_of_ms + limit_ms };
         self.freshness.serves_until_ms = Some(until_ms);
         self.shared.set_fresh_until(until_ms);

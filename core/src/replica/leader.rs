@@ -1,8 +1,8 @@
 //! The leader's side of the write path: validating requests from clients and learners, proposing them as transactions,
 //! and deleting expired container and TTL znodes.
 //!
-//! Writes are validated against the tree plus all pending proposals. As in ZooKeeper, a failed write also consumes a
-//! zxid, so that every member reports the same result.
+//! Writes are validated against the tree plus all pending proposals. As in ZooKeeper, a write that fails validation
+//! also consumes a zxid, so that every member reports the same result.
 
 use std::collections::VecDeque;
 
@@ -196,12 +196,14 @@ impl Replica {
         }
     }
 
-    /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`].
+    /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`]. If an operation in
+    /// a multi fails, the result is a multi with an error code for each operation.
     pub(super) fn prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Txn {
         self.prepare_with_steps(now, request).0
     }
 
-    /// Like [`Self::prepare`], but also returns the steps that build the reply if the write uses an extension.
+    /// Validates a write and converts it to a transaction, like [`Self::prepare`]. If the write uses an extension, also
+    /// returns how to derive each operation's result from that transaction.
     fn prepare_with_steps(
         &mut self,
         now: Timestamp,
@@ -229,7 +231,7 @@ impl Replica {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
         }
-        // The leader's own writes have no session.
+        // Skip the session check for the leader's own writes, which have no session.
         let is_internal = request.op == OpCode::DeleteContainer || request.session == 0;
         let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
         let write = WriteRequest::decode(&self.config, request.op, &request.body)?;

@@ -69,7 +69,8 @@ pub(super) enum LearnerRequest {
         /// the reply must.
         create2: Vec<usize>,
     },
-    /// A sync, waiting for the leader's response. Also orders the error reply to a malformed request.
+    /// A sync, waiting for the leader's response. Also stands in for a request that the learner rejects itself, so that
+    /// the error reply stays in request order.
     Sync(DeferredReply),
     /// A reply that needs nothing more from the leader, waiting for the session's earlier requests to be answered.
     Ready(DeferredReply),
@@ -102,7 +103,8 @@ impl Replica {
                     // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
                     // treats them differently.
                     None => (multi.to_bytes(), create2_indexes(&multi), None),
-                    // Only a Menagerie leader compares digests, and only it can validate an extension.
+                    // Only a Menagerie leader can validate an extension. A learner recognizes one by its support for
+                    // comparing digests.
                     Some(steps) if self.peer.compares_digests() => (request.body.clone(), Vec::new(), Some(steps)),
                     Some(_) => return self.forward_sync(request, Err(ErrorCode::Unimplemented)),
                 },
@@ -156,8 +158,9 @@ impl Replica {
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Forward(request));
     }
 
-    /// Returns the client to reply to for a committed transaction, and the reads queued behind it. A session's
-    /// transactions commit in the order they were forwarded, so only its oldest request can match.
+    /// Returns the client to reply to for a committed transaction, and the replies queued behind it. A session's
+    /// transactions commit in the order they were forwarded, so only its oldest request can match. Also marks the
+    /// `create2` operations of a multi in `record`.
     pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (TxnOrigin, Vec<DeferredReply>) {
         let TxnHeader { client_id, cxid, .. } = record.header;
         let is_match = |it: &mut LearnerRequest| matches!(it, LearnerRequest::Write { cxid: of, .. } if *of == cxid);

@@ -46,7 +46,8 @@ impl ClosedSessions {
 }
 
 impl Replica {
-    /// Like [`Replica::session_buckets`], but for this member's local sessions.
+    /// Returns the ids of this member's local sessions, grouped by expiry time in monotonic milliseconds. See
+    /// [`Replica::session_buckets`] for global sessions.
     pub fn local_session_buckets(&self) -> Vec<(u64, Vec<i64>)> {
         self.clients.local.buckets().map(|(due_ms, sessions)| (due_ms, sessions.collect())).collect()
     }
@@ -55,7 +56,8 @@ impl Replica {
     pub(super) fn open_local_session(&mut self, conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool>) {
         self.clients.local.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
         self.shared.set_local_session_count(self.clients.local.len());
-        // Connection tasks must never see the session without its password, or they would accept ZooKeeper's.
+        // Store the password before publishing the session. Otherwise a connection task could accept ZooKeeper's
+        // guessable password for it.
         self.protect_local_session(session);
         self.shared.local_identities().insert(session, None);
         let password = self.shared.local_passwords().issue(session);
@@ -85,7 +87,8 @@ impl Replica {
         match self.clients.local.touch(session, self.now.monotonic_ms) {
             Ok(()) => {}
             Err(SessionTouchError::Unknown) => return false,
-            // Drop a request behind `closeSession`. The leader would accept it.
+            // Drop a request that follows `closeSession`. Closing a local session needs no transaction, so the leader
+            // could accept the request.
             Err(SessionTouchError::Closing) => return true,
         }
         let reply = if op == OpCode::CloseSession {
@@ -130,7 +133,7 @@ impl Replica {
         }
     }
 
-    /// Completes a resume or a close.
+    /// Sends the response that resumes a local session, or ends the session and answers its `closeSession`.
     pub(super) fn send_local_session_reply(&mut self, tree: &DataTree, reply: LocalSessionReply) {
         match reply {
             LocalSessionReply::Resume { conn, session, timeout_ms, read_only } => {
@@ -171,8 +174,8 @@ impl Replica {
         Some(conn)
     }
 
-    /// Checks on the leader that `session` may write. For a local session, returns the error that an ephemeral create
-    /// gets.
+    /// Checks on the leader that `session` may write. Returns `None` for a global session. For a session that is or may
+    /// be local, returns the error that an ephemeral create gets.
     ///
     /// # Errors
     /// `SESSIONEXPIRED` if the session has ended or is closing.

@@ -103,7 +103,7 @@ pub struct ReplicaConfig {
     pub close_session_txn_enabled: bool,
     /// Whether TTL znodes can be created.
     pub extended_types_enabled: bool,
-    /// Whether the extensions are announced to ClickHouse (`keeperFeatureFlags`).
+    /// Whether the protocol extensions are also announced as ClickHouse Keeper's feature flags (`keeperFeatureFlags`).
     pub keeper_feature_flags: bool,
     /// Whether a write that exceeds a hard quota is rejected (`enforceQuota`). Otherwise it is only logged.
     pub enforce_quota: bool,
@@ -146,7 +146,8 @@ pub struct ReplicaConfig {
 }
 
 impl ReplicaConfig {
-    /// Returns the bytes of paths that the recursive deletes of one request may visit.
+    /// Returns the size limit for the subtrees that one request's recursive deletes may visit, in bytes. Each znode
+    /// counts with its path and the overhead of a delete.
     fn walk_budget(&self) -> usize {
         self.max_txn_bytes / 2
     }
@@ -187,7 +188,8 @@ impl ReplicaConfig {
 enum TxnOrigin {
     /// The transaction was started by the server itself, or by a client of another member. No reply is sent.
     Internal,
-    /// A request from a client of this member. `steps` is set if it uses an extension.
+    /// A request from a client of this member. `steps` is set if the request uses an operation that ZooKeeper lacks,
+    /// such as `removeRecursive`, and maps the transaction to each operation's result.
     Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[OpResultMapping]>> },
     /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
@@ -210,8 +212,8 @@ enum SessionOwner {
     /// A connection to this member. `timeout_ms` is the negotiated session timeout, and `reported_ms` is the time of
     /// the last activity reported to the leader.
     Local { conn: ConnId, timeout_ms: i32, reported_ms: u64 },
-    /// A learner of this leader. The entry is kept when the link closes, so that it acts like
-    /// [`SessionOwner::Disconnected`].
+    /// A learner of this leader, identified by its link. The entry is kept when the link closes, so requests for the
+    /// session that arrive on any other link are rejected until the session is resumed there.
     Learner(LinkId),
     /// The client's connection to this leader was lost. Requests that learners forward from the session's earlier
     /// connections are stale and are rejected, until the session is resumed on a learner.
@@ -528,7 +530,8 @@ impl Replica {
         self.shared.extensions().remove_connection(conn);
     }
 
-    /// Removes one iteration's share of the watches of closed connections.
+    /// Removes the watches of closed connections from up to `work_per_iteration` paths, and schedules another sweep if
+    /// some may be left.
     fn sweep_watches(&mut self) {
         let max_paths = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
         let removed = self.shared.watches().sweep(max_paths);
@@ -536,7 +539,8 @@ impl Replica {
         self.watch_sweep_ms = if removed == max_paths { self.now.monotonic_ms + 1 } else { u64::MAX };
     }
 
-    /// Offers the protocol extensions if no ZooKeeper server is in the ensemble, and withdraws the offer otherwise.
+    /// Offers the protocol extensions if the leader and all members connected to it are known to be Menagerie servers,
+    /// and withdraws the offer otherwise.
     fn update_extensions(&self) {
         self.shared.extensions().update(self.peer.has_only_menagerie_members(), self.config.keeper_feature_flags);
     }

@@ -2,7 +2,7 @@
 //!
 //! An action travels like a write, under a session id that is used only for that action and is never opened. The leader
 //! answers with one transaction, which is an empty multi if the action writes nothing itself. The reply has only an
-//! error code:
+//! error code. Besides the errors of an ordinary write, it can be:
 //!
 //! | code | meaning |
 //! | --- | --- |
@@ -25,7 +25,7 @@ use crate::wire::txn::Txn;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid};
 use crate::zab::{TransferError, ZabInput, ZabRole};
 
-/// The cxid of an action's transaction. No client request has it.
+/// The cxid of an operator action's transaction. Client libraries do not use this value.
 const ACTION_CXID: i32 = i32::MIN + 2;
 
 impl Replica {
@@ -83,7 +83,8 @@ impl Replica {
         });
         let txn = result.unwrap_or_else(|code| Txn::Error { err: code.code() });
         self.propose(self.now, id, ACTION_CXID, txn, origin);
-        // The successor must acknowledge the proposal above, which shows that it is alive even if there are no writes.
+        // Start the transfer after the proposal above. The successor must acknowledge that proposal, which shows that
+        // it is alive even if there are no other writes.
         if let Some(transfer) = transfer {
             self.peer.handle(self.now.monotonic_ms, transfer);
         }

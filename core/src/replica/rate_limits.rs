@@ -12,7 +12,8 @@ pub const LIMITS_PATH: &str = "/zookeeper/limits";
 /// Maximum number of limits. Each member reads all of them several times per second.
 pub const MAX_LIMITS: usize = 256;
 
-/// Returns the limits in `tree`, sorted by identity.
+/// Returns the limits in `tree`, sorted by identity. Skips a znode whose data is not a positive number, and returns no
+/// limits if an ordinary client could have written to the parent.
 pub fn stored(tree: &DataTree) -> Vec<RateLimit> {
     let parent = tree.node(LIMITS_PATH).filter(|parent| is_trusted(parent.acl(), parent.persisted().aversion));
     let Some(parent) = parent else { return Vec::new() };
@@ -29,7 +30,8 @@ pub fn stored(tree: &DataTree) -> Vec<RateLimit> {
 /// Returns the write that sets the limit of `identity`, or removes it if `per_second` is `None`.
 ///
 /// # Errors
-/// `INVALIDACL` if the parent is not trusted, and `QUOTAEXCEEDED` if there would be too many limits.
+/// `BADARGUMENTS` if `identity` is not valid in a path. When setting a limit, also `INVALIDACL` if the parent has not
+/// always been read-only, and `QUOTAEXCEEDED` if there would be too many limits.
 pub(super) fn write(
     tree: &DataTree,
     pending: &PendingTree,

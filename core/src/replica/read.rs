@@ -84,7 +84,8 @@ pub(super) enum ReadOutcome {
     Served {
         cost: usize,
     },
-    /// The read was abandoned without any effect. The estimate is `usize::MAX` if only serving the read can tell.
+    /// The read exceeded the cost limit and was abandoned without any effect. `estimated_cost` is `usize::MAX` if the
+    /// full cost is not known until the read is served.
     TooExpensive {
         estimated_cost: usize,
     },
@@ -92,7 +93,7 @@ pub(super) enum ReadOutcome {
     Close,
 }
 
-/// Like [`serve`], but abandons a read that costs more than `max_cost`.
+/// Serves one request like [`serve`], but abandons it if it costs more than `max_cost`.
 pub(super) fn serve_within(
     shared: &SharedReplicaState,
     tree: &DataTree,
@@ -136,8 +137,8 @@ pub(super) fn serve_within(
 
 /// Estimates the size of the reply to a read, in bytes, from the current tree.
 ///
-/// Returns `None` for a read that the replica does not serve. Reads that visit many znodes or set several watches must
-/// run on the connection's task.
+/// Returns `None` unless `op` is a ping, `exists`, `getData`, `getACL`, `getChildren` or `getChildren2`. The replica
+/// serves only these; all other reads must run on the connection's task.
 pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize> {
     let node = || tree.node(&decode_str(body).ok()?);
     let variable_bytes = match op {

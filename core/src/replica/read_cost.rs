@@ -6,7 +6,7 @@
 use crate::state::tree::NodeRef;
 use crate::wire::ErrorCode;
 
-/// The cost of any request, and of one operation of a `multiRead`.
+/// The fixed cost of each request (`REQUEST_COST`), and of each operation in a `multiRead` (`OPERATION_COST`).
 pub(super) const REQUEST_COST: usize = 1024;
 pub(super) const OPERATION_COST: usize = 256;
 /// The cost of visiting one znode, without its name.
@@ -44,7 +44,7 @@ impl ReadCostMeter {
     /// Adds `cost`.
     ///
     /// # Errors
-    /// Fails if the total exceeds the limit. The code only ends the read and is never sent to a client.
+    /// `THROTTLEDOP` if the total exceeds the limit. That error code only ends the read and is never sent to a client.
     pub(super) fn charge(&mut self, cost: usize) -> Result<(), ErrorCode> {
         self.cost = self.cost.saturating_add(cost);
         if self.is_exceeded() { Err(ErrorCode::ThrottledOp) } else { Ok(()) }

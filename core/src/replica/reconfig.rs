@@ -101,7 +101,8 @@ impl Replica {
         if let Some(error) = next.validation_error(self.config.multi_address) {
             return Err(ReconfigRejection::bad_arguments(error.to_string()));
         }
-        // This syntax is newer than ZooKeeper 3.9. Only its use in the current list shows that all members can read it.
+        // ZooKeeper 3.9 cannot parse a secure client port in a member line. Allow one only if the current configuration
+        // already has one, which shows that all members can parse it.
         if let (None, Some(id)) = (member_with_secure_port(current), member_with_secure_port(&next)) {
             return Err(ReconfigRejection::bad_arguments(format!(
                 "server.{id} names a secure client port, which ZooKeeper 3.9 does not support in a member list: leave \
@@ -114,8 +115,9 @@ impl Replica {
             }
             _ => ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: start the new servers first")),
         })?;
-        // ZooKeeper requires only the quorum. But an absent voter can make the quorum larger without helping to reach
-        // it, so that the next failure stops the ensemble.
+        // Require every new voter to be synced, although ZooKeeper requires only a quorum of the new configuration. An
+        // absent voter can make the quorum larger without helping to reach it, so that the next failure stops the
+        // ensemble.
         let mut new_voters = next.members.keys().filter(|id| is_voter(&next, **id) && !is_voter(current, **id));
         if let Some(id) = new_voters.find(|id| !self.peer.has_caught_up(**id)) {
             let reason = format!("server.{id} would vote, but has not synced with the leader: start it first");
@@ -188,8 +190,8 @@ fn parse_server(server: &str) -> Result<(i64, ConfiguredMember), String> {
     let numbered = server.split_once('=').and_then(|(key, value)| Some((key.trim().strip_prefix("server.")?, value)));
     let (id, value) = numbered.ok_or("server.N=host:quorumPort:electionPort;clientPort")?;
     let id = id.parse().map_err(|_| "a number after `server.`")?;
-    // ZooKeeper 3.9 requires a client port here, which a TLS-only member does not have. It accepts such a line in a
-    // full member list, so its members can read the result.
+    // Accept a line without a client port, which a TLS-only member does not have. ZooKeeper 3.9 rejects such a line in
+    // an incremental reconfig, but accepts it in a full member list, so its members can read the result.
     Ok((id, value.trim().parse()?))
 }
 

@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 20;
 /// A batch of replies is flushed once it reaches this size, in bytes.
 const BATCH_BYTES: usize = 16 << 10;
 
-/// A read's reply body above this size is shared with equal bodies, in bytes. A connection's smaller replies always
+/// Size in bytes above which replies to reads share one copy of an equal body. A connection's smaller replies always
 /// fit into its message queue.
 const MAX_UNSHARED_BYTES: usize = 8 << 10;
 /// The limit on the total size of all shared bodies, in bytes.
@@ -30,7 +30,7 @@ pub(super) enum DeferredReply {
     Ready { conn: ConnId, xid: i32, answer: Result<Option<String>, ErrorCode> },
     /// A read, which is executed when its reply is due.
     Read(ReplicaRequest),
-    /// The end of an operation on a local session.
+    /// The reply to resuming or closing a local session. A close takes effect when its reply is due.
     LocalSession(LocalSessionReply),
 }
 
@@ -94,7 +94,8 @@ impl ReplyBatch {
         }
         let body = match self.shared.get(&self.frames[body_start..]) {
             Some(body) => body.clone(),
-            // The reply stays in the batch, and counts towards the limit of the connection's queue.
+            // There is no room for another shared body. The reply stays in the batch, and counts towards the limit of
+            // the connection's queue.
             None if self.shared_bytes + length > MAX_SHARED_BYTES => return,
             None => {
                 let body = Bytes::copy_from_slice(&self.frames[body_start..]);

@@ -1,7 +1,7 @@
 //! Client requests: routing by opcode, and decoding of writes.
 //!
-//! The member that receives a write decodes it. A malformed write, or one with invalid flags, is rejected there and is
-//! never forwarded to the leader.
+//! The member that receives a write decodes it. A malformed write, or a single create with invalid flags, is rejected
+//! there and is never forwarded to the leader.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::wire::{CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode};
 /// A client request for the replica to handle.
 #[derive(Debug, Clone)]
 pub struct ReplicaRequest {
-    /// The connection that sent the request.
+    /// The connection that sent the request. 0 for a request that a learner forwarded or that the replica made itself.
     pub conn: ConnId,
     /// The connection's session id.
     pub session: i64,
@@ -89,7 +89,8 @@ pub fn route(op: i32) -> (RequestRoute, Option<OpCode>) {
         | OpCode::CheckNotExists
         | OpCode::DeleteContainer
         | OpCode::CreateSession
-        // The server answers this before it reaches a request pipeline, and submits it only for the super user.
+        // The server handles `OperatorAction` before it reaches a request pipeline, and passes it to the replica only
+        // for the super user.
         | OpCode::OperatorAction
         | OpCode::Error => RequestRoute::Unknown,
     };
@@ -172,7 +173,8 @@ impl WriteRequest {
     }
 }
 
-/// Returns the create mode that `flags` select. For `createContainer`, only the sequential flag has any effect.
+/// Returns the create mode that `flags` select. A `createContainer` request creates a container whichever mode this is,
+/// and uses only its sequential flag.
 ///
 /// # Errors
 /// `BADARGUMENTS` if the flags are unknown, or the TTL is out of range or does not match the flags. `UNIMPLEMENTED` if

@@ -30,7 +30,7 @@ impl Replica {
     pub(super) fn on_role_changed(&mut self, role: ZabRole) {
         if role != ZabRole::Looking {
             if self.digests.is_fuzzy && self.backlog.has_role_change() {
-                // This role has already ended, and the tree may come from a later sync.
+                // Skip this role: it has already ended, and the tree may come from a later snapshot sync.
                 return;
             }
             self.end_fuzzy_replay();
@@ -132,8 +132,9 @@ impl ClientSessions {
 pub(super) struct LeaderState {
     /// This leader's proposals that are not yet applied to the tree, in zxid order.
     pub(super) proposals: VecDeque<PendingTxn>,
-    /// The syncs of local clients that Zab has not answered, oldest first. Each has the last proposal before it, and
-    /// its reply followed by the replies that were queued before the next proposal.
+    /// The syncs of this member's clients that Zab has not answered, oldest first. Each entry holds the zxid of the
+    /// last proposal before the sync, and the replies to send: the sync's own, and then any that were queued before the
+    /// next proposal.
     pub(super) syncs: VecDeque<(Zxid, Vec<DeferredReply>)>,
     /// Set once Zab has rejected a proposal, which means that this leadership is ending. Later requests must not be
     /// answered, because their replies would overtake the dropped write.

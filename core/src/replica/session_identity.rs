@@ -16,10 +16,10 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::CreateRequest;
 use crate::wire::{Acl, CreateMode, Id, OpCode, Perms};
 
-/// The parent of all records. Its ACL grants nothing, so only a super user can list, add or delete records. Only a
-/// super user can create or delete the parent itself, although `/zookeeper` is open to everyone.
+/// The parent of all session identity records. Its ACL grants nothing, so only a super user can list, add or delete
+/// records. Only a super user can create or delete the parent itself, although `/zookeeper` is open to everyone.
 pub(super) const RECORDS_PATH: &str = "/zookeeper/sessions";
-/// The cxid of the transactions that create records. No client waits for them.
+/// The cxid of the transactions that create session identity records. No client waits for them.
 const RECORD_CXID: i32 = i32::MIN + 1;
 
 /// The identity of a session in its stored form: the scheme, a colon, and the SHA-256 hash of the id.
@@ -66,7 +66,8 @@ pub fn is_identity_record(path: &str) -> bool {
     path.strip_prefix(RECORDS_PATH).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// Returns the child that a listing of `path` omits. Tools that walk the whole tree would fail at [`RECORDS_PATH`].
+/// Returns the name of the child that a listing of `path` omits, if any. [`RECORDS_PATH`] is hidden because it is not
+/// readable, so tools that walk the whole tree would fail there.
 pub(super) fn hidden_child(path: &str) -> Option<&'static str> {
     (path == "/zookeeper").then_some("sessions")
 }

@@ -25,7 +25,8 @@ pub(super) enum SessionPasswordProtection {
     Off { has_warned: bool },
     /// Unguessable passwords.
     On,
-    /// ZooKeeper's passwords. The release is not applied yet.
+    /// ZooKeeper's passwords. The transaction that ends the protection of all sessions (the release) is proposed but
+    /// not yet applied.
     ReleaseProposed,
     /// ZooKeeper's passwords. The clients of `sessions` have not been seen to reconnect since the release. By the
     /// monotonic time `until_ms`, each of them has either reconnected or timed out.
@@ -42,7 +43,8 @@ impl SessionPasswordProtection {
 }
 
 impl Replica {
-    /// Continues or ends the protection of earlier epochs, when this member starts to lead or to follow.
+    /// Takes over the password protection of earlier epochs when this member starts to lead or to follow. A leader
+    /// continues it if it can. A learner whose leader does not support it proposes, through that leader, to end it.
     pub(super) fn inherit_session_protection(&mut self) {
         let is_protecting = self.shared.tree().session_passwords().is_protecting();
         if self.is_leader() {
@@ -54,7 +56,8 @@ impl Replica {
         }
     }
 
-    /// Starts or ends protection according to the members that are connected to this leader.
+    /// Starts or stops giving unguessable passwords to new sessions, depending on whether the members connected to this
+    /// leader support them. Does nothing on a learner.
     pub(super) fn update_session_protection(&mut self) {
         if !self.is_leader() || !self.may_propose() {
             return;
@@ -64,7 +67,8 @@ impl Replica {
             SessionPasswordProtection::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
                 tracing::debug!("new sessions get unguessable passwords");
                 self.set_session_protection(SessionPasswordProtection::On);
-                // A local session has no transaction from which its member could learn of the change.
+                // Other members normally learn of the change from a `createSession` transaction. Local sessions have
+                // none, so commit a marker transaction.
                 if self.config.local_sessions_enabled {
                     self.propose_close(self.now, PROTECT_MARKER_SESSION, 0, TxnOrigin::Internal);
                 }
@@ -92,13 +96,15 @@ impl Replica {
         self.leading.protection = protection;
     }
 
-    /// Returns an unguessable password for a new global session. The leader decides whether to use it.
+    /// Returns an unguessable password for a new session, or `None` if this member or its leader does not support them.
+    /// For a global session, the leader decides whether to use it.
     pub(super) fn offer_password(&self, session: i64) -> Option<SessionPassword> {
         let secret = self.config.session_secret.as_ref()?;
         self.peer.leader_protects_sessions().then(|| derive_password(secret, session))
     }
 
-    /// Protects a new local session if the ensemble protects sessions. It may later be upgraded and move.
+    /// Gives a new local session an unguessable password, but only if the ensemble currently uses them, because the
+    /// session may later become global and move to another member.
     pub(super) fn protect_local_session(&mut self, session: i64) {
         self.update_session_protection();
         let is_protecting = if self.is_leader() {
@@ -111,7 +117,8 @@ impl Replica {
         }
     }
 
-    /// Returns the transaction with which this leader opens a session for which a member has `offered` a password.
+    /// Returns the `createSession` transaction for a new session. It carries the `offered` password, which comes from
+    /// the member that opens the session, only while this leader gives out unguessable passwords.
     pub(super) fn create_session_txn(&mut self, timeout_ms: i32, offered: Option<SessionPassword>) -> Txn {
         self.update_session_protection();
         if let SessionPasswordProtection::Off { has_warned } = &mut self.leading.protection
@@ -127,7 +134,8 @@ impl Replica {
         Txn::CreateSession { timeout_ms, password }
     }
 
-    /// Disconnects the clients of protected sessions. Called just before a release is applied to `tree`.
+    /// Disconnects this member's clients that have unguessable passwords, so that they reconnect and get ZooKeeper's.
+    /// Called just before the transaction that ends the protection (the release) is applied to `tree`.
     pub(super) fn on_release(&mut self, tree: &DataTree) {
         let sessions: BTreeSet<i64> = tree.session_passwords().protected_sessions().collect();
         let mut affected = sessions.clone();

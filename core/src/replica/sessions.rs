@@ -76,8 +76,8 @@ impl Replica {
         self.propose(self.now, session, 0, txn, origin);
     }
 
-    /// Returns whether `request` may resume its session. Otherwise refuses or postpones it. Unlike in ZooKeeper, a
-    /// wrong password leaves the session's current connection open.
+    /// Returns whether `request` has the password of its session. If not, the request is refused, or postponed until
+    /// this learner has caught up. Unlike in ZooKeeper, a wrong password leaves the session's current connection open.
     fn check_password(&mut self, conn: ConnId, request: &ConnectRequest, has_caught_up: bool) -> bool {
         let session = request.session_id;
         // The password of a session is unknown until its creation has been applied here.
@@ -89,7 +89,8 @@ impl Replica {
             self.learning.catching_up.insert(conn, request.clone());
             self.probe_for(Some(conn));
         } else if is_unknown && self.clients.sessions.check(session).is_ok() {
-            // This leader has proposed the session. The client's next attempt gets a definite answer.
+            // This leader has proposed the session's creation but not yet applied it. The client's next attempt gets a
+            // definite answer.
             self.outputs.push_back(ReplicaOutput::Close { conn });
         } else {
             self.reject_resume(conn, session, request.read_only);
@@ -143,8 +144,8 @@ impl Replica {
     }
 }
 
-/// The session timeout, in milliseconds, that marks a partly closed session in the log. No client can negotiate this
-/// value. A ZooKeeper leader simply lets such a session expire.
+/// The session timeout, in milliseconds, that marks a partly closed session in the log. A client can negotiate this
+/// value only if `minSessionTimeout` is 1 ms. A ZooKeeper leader simply lets such a session expire.
 const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
 /// The cxid of the transaction that marks a session as closing. No client requested that transaction.
 const NO_CXID: i32 = i32::MIN;
@@ -301,8 +302,8 @@ impl Replica {
         self.leading.close_queue.deferred(session)
     }
 
-    /// Proposes the deletion of one batch of ephemeral znodes if `session` has too many for one transaction. Returns
-    /// whether it did.
+    /// Proposes the deletion of one batch of ephemeral znodes if `session` has more than `work_per_iteration` of them.
+    /// Returns whether it did.
     ///
     /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and
     /// does not let the client resume a session that has lost some of its znodes.

@@ -19,8 +19,8 @@ use crate::wire::proto::ConnectRequest;
 use crate::wire::txn::SessionPassword;
 use crate::wire::{Acl, WatchEventType, Zxid};
 
-/// The destination of watch events and replies, which queues them on client connections. Its methods are called with
-/// the tree locked and must not block.
+/// The destination of watch events and replies, which queues them on client connections. Its methods are usually called
+/// with the tree locked, and must not block.
 ///
 /// Events and replies share one sink because their order matters: a transaction's reply and events must precede the
 /// events of the next transaction.
@@ -64,7 +64,8 @@ pub struct SharedReplicaState {
     load: ClientLoad,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
-    /// The monotonic time, in milliseconds, at which the latest answered probe was sent.
+    /// The monotonic time, in milliseconds, at which the latest answered staleness probe was sent. The tree contains
+    /// everything that was committed before then.
     caught_up_to_ms: AtomicU64,
     committed: AtomicI64,
     tree_status: Mutex<TreeIntegrityStatus>,
@@ -73,11 +74,11 @@ pub struct SharedReplicaState {
 /// Whether the tree is known to be the result of the applied transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TreeIntegrityStatus {
-    /// Nothing indicates otherwise.
+    /// No check has found a problem with the tree, or a quorum has confirmed it.
     Exact,
     /// The tree comes from a fuzzy snapshot, and may still be ahead of the applied transactions.
     Fuzzy,
-    /// The tree does not match the digest in the last transaction.
+    /// The tree does not match the last digest in a transaction, and no quorum has confirmed it.
     Suspect,
     /// The tree differs from another member's, and no quorum has confirmed it.
     Disputed,
@@ -98,7 +99,8 @@ impl ReplicaCounters {
         self.data_limit_refusals.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of sessions that have expired.
+    /// Returns the number of sessions that this member has expired: global sessions while it was the leader, and its
+    /// own local sessions.
     pub fn expired_sessions(&self) -> u64 {
         self.expired_sessions.load(Ordering::Relaxed)
     }
@@ -213,8 +215,8 @@ impl SharedReplicaState {
         self.local_identities().contains_key(&session) || self.session_table().contains_key(&session)
     }
 
-    /// Returns whether `request` has a password of its session. A session that is unknown here counts as having
-    /// ZooKeeper's password. Takes the tree's read lock.
+    /// Returns whether the password in `request` is valid for its session. A session that is unknown here counts as
+    /// having ZooKeeper's password. Takes the tree's read lock.
     pub fn accepts_password(&self, request: &ConnectRequest) -> bool {
         let (session, given) = (request.session_id, request.password.as_deref().unwrap_or_default());
         self.with_passwords(&self.tree(), session, |passwords| passwords.accepts(session, given))

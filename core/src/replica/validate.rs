@@ -21,7 +21,7 @@ pub(super) struct WriteValidator<'a> {
     pub(super) pending: &'a mut PendingTree,
     pub(super) quota_warnings: &'a mut QuotaWarningLimiter,
     pub(super) session: i64,
-    /// The error for an ephemeral create, if the session is local.
+    /// The error that an ephemeral create gets, or `None` if the session is global and may own ephemeral znodes.
     pub(super) ephemeral_error: Option<ErrorCode>,
     pub(super) ids: &'a [Id],
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
@@ -164,7 +164,8 @@ impl WriteValidator<'_> {
         if auth::permits(&self.config.auth, acl, self.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
-    /// Refuses the parents of identity records and rate limits to ordinary clients, because a creator chooses the ACL.
+    /// Fails with `NOAUTH` if an ordinary client creates or deletes `/zookeeper/sessions` or `/zookeeper/limits`. The
+    /// creator of one of these znodes chooses its ACL, and so controls its children.
     fn check_not_reserved(&self, path: &str) -> Result<(), ErrorCode> {
         let is_allowed = ![RECORDS_PATH, LIMITS_PATH].contains(&path) || self.ids.iter().any(|id| id.scheme == "super");
         if is_allowed { Ok(()) } else { Err(ErrorCode::NoAuth) }
@@ -229,7 +230,8 @@ impl WriteValidator<'_> {
         Ok(Txn::Multi(txns))
     }
 
-    /// Returns the last transaction of `op`. Only a `removeRecursive` has earlier ones, which it appends to `txns`.
+    /// Validates one operation of a multi and returns its last transaction. Only a `removeRecursive` has earlier ones,
+    /// which it appends to `txns`.
     fn multi_op(&mut self, op: MultiOp, txns: &mut Vec<Txn>) -> Result<Txn, ErrorCode> {
         match op {
             MultiOp::Create(OpCode::CreateIfNotExists, request) => {

@@ -72,7 +72,8 @@ pub trait PipelineHost {
     /// Takes the oldest queued message from the replica.
     fn next_message(&mut self) -> Option<ReplicaMessage>;
 
-    /// Returns true if no message is queued and none has ever been dropped.
+    /// Returns true if the pipeline has taken every message from the replica: none is queued, and none has ever been
+    /// dropped.
     fn is_drained(&self) -> bool;
 
     /// Creates the tag of a request that has to wait. `write` is its opcode, if it is a write.
@@ -133,7 +134,8 @@ pub trait PipelineHost {
     /// Called before a write is rejected with `code` instead of being dispatched.
     fn on_refused(&mut self, _tag: &Self::Tag, _code: ErrorCode) {}
 
-    /// Called after a rejection or an authentication reply is added to the output.
+    /// Called after a reply that the connection produced itself, such as a rejection or an authentication reply, is
+    /// added to the output. Not called for reads.
     fn on_local_reply(&mut self) {}
 
     /// Returns the bug to re-enable. Only the simulator overrides this method. For the server's host it is a constant

@@ -55,7 +55,8 @@ pub(crate) const REQUEST_HEADER_BYTES: usize = 8;
 
 /// Lazy read lock on the tree, held from the first read of an iteration until the iteration ends.
 ///
-/// A connection that only writes never takes the lock, so it never waits for the replica to apply transactions.
+/// A connection that only writes does not take the lock, so it does not wait for the replica to apply transactions. The
+/// exceptions are `enableEagerACLCheck` and a write that is rejected by the throttle.
 #[derive(Debug)]
 pub struct LazyTreeGuard<'a> {
     shared: &'a SharedReplicaState,
@@ -327,8 +328,8 @@ impl<T> RequestPipeline<T> {
         false
     }
 
-    /// Serves a read. Returns false, and sets `expensive_read`, if it costs more than `max_cost`. `queued` is the
-    /// read's entry in the queue, if it had to wait.
+    /// Serves a read. If it costs more than `max_cost`, returns false without serving it, and sets `expensive_read`.
+    /// `queued` is the read's entry in the queue, if it had to wait.
     fn serve_read(
         &mut self,
         host: &mut impl PipelineHost<Tag = T>,
@@ -341,7 +342,8 @@ impl<T> RequestPipeline<T> {
         let (tree, ReadRequest { xid, op, body }) = (view.tree(), request);
         let (ids, tag) = (queued.map_or(host.ids(), |queued| &queued.ids), queued.map(|queued| &queued.tag));
         let outcome = if op == OpCode::MemberReport {
-            // A report is needed most during an overload, so it does not wait for admission. It ends the iteration.
+            // A `memberReport` is needed most during an overload, so it does not wait for admission like other
+            // expensive reads. Its cost ends the iteration.
             put_member_report(host, tree, ids, xid, body, &mut self.output);
             ReadOutcome::Served { cost: MAX_ITERATION_COST }
         } else {

@@ -108,8 +108,9 @@ pub fn permits(config: &AuthConfig, acl: &[Acl], ids: &[Id], needed: Perms) -> b
 /// Returns `acl` in its stored form: duplicates are removed and `auth` entries are expanded to the caller's identities.
 ///
 /// # Errors
-/// [`InvalidAcl`] if the ACL is empty, has an invalid entry, or grows beyond `max_bytes`. The limit is needed because a
-/// few `auth` entries expand to a very long ACL if the caller has many identities.
+/// [`InvalidAcl`] if the ACL is empty, has an invalid entry, has an `auth` entry although the caller is not
+/// authenticated, or grows beyond `max_bytes`. The limit is needed because a few `auth` entries expand to a very long
+/// ACL if the caller has many identities.
 pub fn normalise(config: &AuthConfig, acl: &[Acl], ids: &[Id], max_bytes: usize) -> Result<Vec<Acl>, InvalidAcl> {
     let mut builder = AclBuilder { seen: HashSet::new(), list: Vec::new(), bytes_left: max_bytes };
     let mut expanded_perms = HashSet::new();
@@ -153,7 +154,8 @@ impl<'a> AclBuilder<'a> {
 }
 
 /// Returns the identities that `credentials` prove under the `digest` or `ip` scheme, or `None` if authentication fails
-/// or the scheme is another one. Null credentials (`None`) are not the same as empty credentials.
+/// or the scheme is another one. The `digest` scheme rejects null credentials (`None`) but accepts empty ones. The `ip`
+/// scheme ignores the credentials and returns `remote`, the client's address.
 pub fn authenticate(config: &AuthConfig, scheme: &str, credentials: Option<&[u8]>, remote: &str) -> Option<Vec<Id>> {
     match scheme {
         "digest" => {

@@ -16,10 +16,12 @@ use crate::wire::proto::PASSWORD_LENGTH;
 use crate::wire::txn::{SessionPassword, Txn};
 use crate::wire::{Acl, Perms};
 
-/// The session id of the `closeSession` transaction that is a release. A ZooKeeper leader also commits the close of an
-/// unknown session, so a follower can request a release from either kind of leader. No server generates this id.
+/// The session id that marks a `closeSession` transaction as a *release*, which ends the use of unguessable passwords.
+/// A ZooKeeper leader also commits the close of an unknown session, so a follower can request a release from either
+/// kind of leader. No server generates this id.
 pub const RELEASE_MARKER_SESSION: i64 = 0x7a6b_0000;
-/// The session id of the `closeSession` transaction that starts protection without opening a session.
+/// The session id that marks a `closeSession` transaction as the start of the use of unguessable passwords. It closes
+/// no session.
 pub const PROTECT_MARKER_SESSION: i64 = 0x7a6b_0001;
 
 /// The schemes of the ACL table entries in a snapshot.
@@ -36,7 +38,7 @@ pub struct SessionPasswords {
 }
 
 impl SessionPasswords {
-    /// Returns whether protection has started since the last release.
+    /// Returns whether unguessable passwords are in use: protection has started, and no release has ended it since.
     pub fn is_protecting(&self) -> bool {
         self.is_protecting
     }
@@ -78,13 +80,13 @@ impl SessionPasswords {
         }
     }
 
-    /// Makes `password` the only password of `session`.
+    /// Makes `password` the only password of `session`, and records that unguessable passwords are in use.
     pub fn protect(&mut self, session: i64, password: SessionPassword) {
         self.is_protecting = true;
         self.protected.insert(session, password);
     }
 
-    /// Ends the protection of all sessions.
+    /// Ends the protection of all sessions. Each then accepts ZooKeeper's password as well as its unguessable one.
     pub fn release(&mut self) {
         self.is_protecting = false;
         self.released.append(&mut self.protected);

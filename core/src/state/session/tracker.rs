@@ -134,7 +134,7 @@ impl SessionTracker {
         self.buckets.iter().map(|(due_ms, sessions)| (*due_ms, sorted(sessions.clone())))
     }
 
-    /// Returns the earliest time at which a session can expire.
+    /// Returns the earliest time at which a session can expire, or `None` if there are no sessions or all are closing.
     pub fn next_due_ms(&self) -> Option<u64> {
         self.buckets.keys().next().copied()
     }

@@ -78,7 +78,8 @@ pub enum TxnOutcome {
         /// The znode's updated `Stat`.
         stat: Stat,
     },
-    /// A version check, which already passed during validation.
+    /// A version check, which already passed during validation. An extension that changes nothing, such as
+    /// `checkNotExists`, is also logged as a check.
     Checked,
     /// A multi. If it failed, every operation's outcome is [`TxnOutcome::Failed`].
     Multi(

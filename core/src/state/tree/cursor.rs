@@ -55,7 +55,7 @@ pub struct SnapshotNode<'a> {
 /// The state of a snapshot traversal after a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotProgress {
-    /// There are more nodes.
+    /// The traversal is not finished. Visit another batch.
     More,
     /// All nodes were visited.
     Done,

@@ -20,7 +20,7 @@ pub(super) fn body_crc(path: &str, data: Option<&[u8]>) -> u32 {
     crc.finalize()
 }
 
-/// Returns the digest of a znode whose path and data have the CRC `body_crc`.
+/// Returns the digest of a znode whose path and data have the CRC `body_crc`, or 0 for a znode under `/zookeeper/`.
 pub(super) fn with_stat(path: &str, body_crc: u32, stat: &StatPersisted) -> u64 {
     if is_system(path) { 0 } else { of_stat(body_crc, stat) }
 }
@@ -30,7 +30,8 @@ pub(super) fn is_system(path: &str) -> bool {
     path.starts_with("/zookeeper/")
 }
 
-/// Like [`with_stat`], for a znode that is known to be included in the digest.
+/// Returns the digest of a znode from the CRC of its path and data, and its stat. Unlike [`with_stat`], it does not
+/// check whether the znode is excluded from the digest.
 pub(super) fn of_stat(body_crc: u32, stat: &StatPersisted) -> u64 {
     let mut crc = Hasher::new_with_initial(body_crc);
     crc.update(&stat_bytes(stat));

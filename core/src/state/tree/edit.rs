@@ -78,7 +78,7 @@ impl DataTree {
         self.count_data_change(at.path, before, data.map_or(0, <[u8]>::len));
     }
 
-    /// Like [`DataTree::set_data`], but does not update quota usage.
+    /// Replaces a node's data and modifies its stat. Unlike [`DataTree::set_data`], it does not update quota usage.
     pub(super) fn set_data_without_quota(
         &mut self,
         LocatedNode { handle: slot, path }: LocatedNode<'_, u32>,

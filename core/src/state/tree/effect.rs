@@ -64,7 +64,8 @@ pub(super) enum OpEffect<'a, P> {
 /// Executes a transaction of a type that can also appear inside a multi.
 ///
 /// # Errors
-/// The error code if the transaction does not match the current znodes, which can happen during replay.
+/// The code in an error transaction, or the code for a transaction that does not match the current znodes, which can
+/// happen during replay.
 pub(super) fn execute<'a, Z: ZnodeStore>(
     znodes: &mut Z,
     header: &TxnHeader,
@@ -137,7 +138,8 @@ fn create<'a, Z: ZnodeStore>(
     Ok(OpEffect::Created { at: LocatedNode { handle, path }, parent: parent.handle })
 }
 
-/// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove.
+/// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove. If the znode is
+/// missing, fails with `NONODE` but still updates the parent.
 pub(super) fn delete<'a, Z: ZnodeStore>(
     znodes: &mut Z,
     zxid: Zxid,

@@ -17,7 +17,8 @@ const SYSTEM_PATH: &str = "/zookeeper";
 /// How a snapshot relates to the committed part of a tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SnapshotLineage {
-    /// The snapshot is consistent with the tree. It also has one of the tree's persistent znodes, if there are any.
+    /// The snapshot is consistent with the tree. If the root has persistent children other than `/zookeeper`, the two
+    /// also share at least one child of the root that is not ephemeral.
     Descendant,
     /// The snapshot is consistent with the tree, but nothing shows that they share a history.
     Unknown,
@@ -73,7 +74,7 @@ impl SnapshotLineageCheck<'_> {
             return None;
         }
         let children = self.match_children(own)?;
-        // The child counter stops at its maximum, and creations then leave no trace in the parent.
+        // `cversion` stops at its maximum, and creations then leave no trace in the parent.
         if [own_stat.cversion, other_stat.cversion].iter().any(|counter| !(0..i32::MAX).contains(counter)) {
             return Some(children);
         }
@@ -85,7 +86,8 @@ impl SnapshotLineageCheck<'_> {
                 older += 1;
             }
         }
-        // The snapshot's counter includes the committed creations and the later ones.
+        // The snapshot's `cversion` must count the committed creations and the later ones. If this tree's child list is
+        // committed, the snapshot must also have no older child that this tree has deleted.
         let is_list_committed = own_stat.pzxid <= committed;
         let created = if is_list_committed { own_stat.cversion.into() } else { children.all };
         let lacks_creation = i64::from(other_stat.cversion) < created + newer;
@@ -124,7 +126,8 @@ impl SnapshotLineageCheck<'_> {
     }
 }
 
-/// Servers remove the ephemeral znodes of unknown sessions without a transaction, so these may differ between members.
+/// Returns whether `node` is ephemeral. Such znodes may differ between members, because ZooKeeper removes them without
+/// a transaction if their session is unknown.
 fn is_ephemeral(node: &StoredNode) -> bool {
     matches!(node.kind(), NodeKind::Ephemeral(_))
 }

@@ -75,7 +75,8 @@ impl DataTree {
         Self::with_seed(0)
     }
 
-    /// Like [`DataTree::new`], but seeds the path hash with `seed` so that clients cannot choose paths that collide.
+    /// Creates the initial tree like [`DataTree::new`], but seeds the path hash with `seed` so that clients cannot
+    /// choose paths that collide.
     pub fn with_seed(seed: u64) -> Self {
         let mut tree = Self::root_only(seed);
         tree.add_missing_system_nodes();
@@ -205,12 +206,13 @@ impl DataTree {
     }
 
     /// Returns the number of descendants of `path`, or `None` if the znode does not exist. Takes time linear in the
-    /// result.
+    /// result, or constant time for the root.
     pub fn descendants_count(&self, path: &str) -> Option<usize> {
         self.descendants_count_up_to(path, usize::MAX)
     }
 
-    /// Like [`DataTree::descendants_count`], but may stop at any count above `max`.
+    /// Counts the descendants of `path` like [`DataTree::descendants_count`], but may stop early and return any count
+    /// above `max`.
     pub fn descendants_count_up_to(&self, path: &str, max: usize) -> Option<usize> {
         let top = self.arena.find(internal_path(path))?;
         if top == arena::ROOT {

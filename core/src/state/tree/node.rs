@@ -242,8 +242,8 @@ impl<'a> NodeRef<'a> {
         self.children_from(0)
     }
 
-    /// Like [`NodeRef::children`], but skips the first `position` children in constant time. A new child is appended at
-    /// the end, and deleting a child moves the last child into its position.
+    /// Returns the names from [`NodeRef::children`] without the first `position`, which are skipped in constant time. A
+    /// new child is appended at the end, and deleting a child moves the last child into its position.
     pub fn children_from(&self, position: usize) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
         let arena = &self.tree.arena;
         let slots = self.node.children().get(position..).unwrap_or_default();

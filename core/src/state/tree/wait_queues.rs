@@ -47,14 +47,15 @@ fn is_entry(path: &str, node: &StoredNode) -> bool {
 }
 
 impl DataTree {
-    /// Returns the znodes that have at least two ephemeral sequential children, in ascending order of a key, starting
-    /// at the key `from`. A znode's key does not change while it exists.
+    /// Returns the znodes that have at least two ephemeral sequential children, each with an opaque key that does not
+    /// change while the znode exists. They come in ascending key order, starting at the key `from`.
     pub fn wait_queues(&self, from: u32) -> impl Iterator<Item = (u32, NodeRef<'_>)> {
         let slots = self.wait_queues.contended.range(from..);
         slots.filter_map(|slot| Some((*slot, NodeRef::new(self, self.arena.get(*slot)?))))
     }
 
-    /// Returns the ephemeral sequential children of the znode with this key, oldest first, each with its name.
+    /// Returns the ephemeral sequential children of a znode, oldest first, each with its name. `key` identifies the
+    /// znode, as returned by `wait_queues`.
     pub fn wait_queue(&self, key: u32) -> impl Iterator<Item = (&str, NodeRef<'_>)> {
         let nodes = self.wait_queues.slots(key).filter_map(|slot| self.arena.get(slot));
         nodes.map(|node| (self.arena.name(node), NodeRef::new(self, node)))

@@ -137,7 +137,7 @@ impl WatchTable {
         self.clear(self.key(path), watcher, modes(kind))
     }
 
-    /// Removes all watches of a connection.
+    /// Removes all watches of a connection immediately, and also any watches left by detached connections.
     pub fn remove_watcher(&mut self, watcher: WatcherId) {
         self.detach_watcher(watcher);
         self.sweep(usize::MAX);
@@ -244,7 +244,8 @@ impl WatchTable {
     }
 
     fn set(&mut self, path: &str, watcher: WatcherId, mode: u8) -> Result<(), WatchLimitExceeded> {
-        // The budget of detached watches is already released, so they must not accumulate faster than they are swept.
+        // Remove one watch of a closed connection for each new watch. The watches of closed connections no longer count
+        // in any budget, so they could otherwise accumulate faster than they are swept.
         self.sweep(1);
         let key = self.key(path);
         let shard = &mut self.paths[shard(key)];

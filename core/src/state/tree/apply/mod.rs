@@ -1,5 +1,5 @@
 //! Applies transactions to the tree and reports the resulting changes. Transactions were validated before they were
-//! proposed, so applying one never returns an error.
+//! proposed, so versions and permissions are not checked again.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ impl DataTree {
     /// Applies one transaction and appends the resulting changes to `changes`.
     ///
     /// A transaction that does not match the tree (the parent is missing, or the znode already exists) yields
-    /// [`TxnOutcome::Failed`]. This is normal during replay and is not a caller error.
+    /// [`TxnOutcome::Failed`]. This is normal during replay and is not a caller error. An error transaction yields the
+    /// same outcome, with its code.
     pub fn apply(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut Vec<TreeChange>) -> TxnOutcome {
         let outcome = match txn {
             Txn::Multi(txns) => self.multi(header, txns, changes),

@@ -148,7 +148,8 @@ impl PendingTree {
     /// must not be `/`.
     pub fn created_below(&self, tree: &DataTree, root: &str) -> BTreeMap<&str, Vec<&str>> {
         let mut created: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        // Unlike the slab, the queue has no vacant slots. An entry's newest record is its only one with its zxid.
+        // Iterate over `by_zxid`, because the slab may have many vacant slots. An entry can be listed there several
+        // times, so take only the record with the entry's current zxid.
         for entry in self.by_zxid.iter().filter_map(|(zxid, key)| self.entries.get(*key).filter(|it| it.zxid == *zxid))
         {
             let is_below = entry.path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'));

@@ -138,7 +138,8 @@ impl PendingTreeWriter<'_> {
         self.add_usage(path, 1, data.map_or(0, <[u8]>::len) as i64);
     }
 
-    /// `before` is the previous length of the znode's data, in bytes.
+    /// Updates the pending quotas after the data of `path` is set to `data`. `before` is the previous length of the
+    /// data, in bytes.
     pub(super) fn count_data_change(&mut self, path: &str, before: usize, data: Option<&[u8]>) {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);
