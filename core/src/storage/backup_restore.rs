@@ -45,7 +45,8 @@ pub fn discard_staged_restore(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Er
     Ok(())
 }
 
-/// Like [`commit_restore`], for the backup that [`stage_restore`] wrote. Takes constant time.
+/// Commits to restoring the backup that [`stage_restore`] wrote, with the same effect as [`commit_restore`]. Only
+/// renames the file, so the time does not depend on the backup's size.
 ///
 /// # Errors
 /// Returns [`Error::Io`] if no backup with the last zxid `zxid` is staged, or if it cannot be moved.

@@ -1,4 +1,4 @@
-//! Selects the snapshot from which the state is rebuilt after a log truncation, and the snapshots that must be deleted.
+//! Selects the snapshot from which the state is rebuilt after a log truncation, and the snapshots that must be removed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::file_names::snapshot_files;
 use super::{Disk, Error, LogIterator, snapshot};
 use crate::wire::Zxid;
 
-/// The snapshot to recover from after a truncation, and the snapshots that the truncation must delete.
+/// The snapshot to recover from after a truncation, and the snapshots that the truncation must remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TruncationBaseSnapshot {
     /// Zxid of the newest snapshot that contains no truncated transaction.
@@ -49,7 +49,8 @@ pub fn base_snapshot(
     Err(Error::CannotTruncate { to, dir: dir.to_owned() })
 }
 
-/// Returns the zxid of the oldest complete snapshot in `dir`. The log cannot be truncated to an earlier zxid.
+/// Returns the zxid of the oldest snapshot in `dir` that appears complete, or `None` if there is none. The log cannot
+/// be truncated to an earlier zxid.
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the directory or a file cannot be read.

@@ -47,7 +47,7 @@ pub fn write(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Result<(), Error> 
     written.and_then(|()| disk.rename(&temporary, &snap_dir.join(FILE_NAME))).map_err(Error::io("write", &temporary))
 }
 
-/// Like [`write()`], but makes the record durable.
+/// Records `zxid` as committed. Unlike [`write()`], fsyncs the file and its directory.
 pub(super) fn write_durably(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Result<(), Error> {
     let path = snap_dir.join(FILE_NAME);
     disk::write_atomically(disk, &path, |file| {

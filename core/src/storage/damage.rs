@@ -56,8 +56,8 @@ pub fn is_loss_accepted(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error>
     exists(disk, &snap_dir.join(ACCEPT_LOSS_FILE))
 }
 
-/// Durably removes all evidence of the history that `snap_dir` held. Call this before the history is shortened or
-/// replaced on purpose, or the next start reports a loss. The directory must not be in use.
+/// Durably removes the watermarks, the `committedZxid` file and the damage markers from `snap_dir`. Call this before
+/// the history is shortened or replaced on purpose, or the next start reports a loss. The directory must not be in use.
 ///
 /// # Errors
 /// Returns [`Error::Io`].
@@ -67,7 +67,8 @@ pub fn forget_history(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
     clear(disk, snap_dir)
 }
 
-/// Durably marks the logs and snapshots as damaged until recovery reaches `required`, and any zxid recorded earlier.
+/// Durably marks the logs and snapshots as damaged. They count as intact again once recovery reaches `required`, or the
+/// zxid of an earlier record if that is higher.
 pub(super) fn record(disk: &dyn Disk, snap_dir: &Path, required: Zxid, reason: &str) -> Result<(), Error> {
     let path = snap_dir.join(DAMAGED_FILE);
     let text = format!("{:x}\n{reason}", required.max(required_zxid(disk, snap_dir)?).0);
@@ -79,7 +80,7 @@ pub(super) fn required_zxid(disk: &dyn Disk, snap_dir: &Path) -> Result<Zxid, Er
     Ok(read(disk, snap_dir)?.map_or(Zxid::ZERO, |record| record.required))
 }
 
-/// Durably removes both marker files.
+/// Durably removes the `damaged` and `acceptLoss` marker files, if they exist.
 pub(super) fn clear(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
     remove(disk, snap_dir, DAMAGED_FILE)?;
     remove(disk, snap_dir, ACCEPT_LOSS_FILE)
@@ -89,7 +90,7 @@ pub(super) fn is_damaged(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error
     exists(disk, &snap_dir.join(DAMAGED_FILE))
 }
 
-/// Returns the recorded reason for a loss.
+/// Returns the reason stored in the `damaged` file. Without that file, returns a text that blames `currentEpoch`.
 pub(super) fn reason(disk: &dyn Disk, snap_dir: &Path) -> Result<String, Error> {
     let unknown = || "currentEpoch is -1: it has not finished syncing with a leader since an earlier loss".to_owned();
     Ok(read(disk, snap_dir)?.map_or_else(unknown, |record| record.reason))
@@ -113,8 +114,8 @@ pub(super) fn has_transactions(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path)
     Ok(has_snapshot || !log_files(disk, log_dir)?.is_empty())
 }
 
-/// Moves all logs and snapshots aside if they are marked as damaged, because the snapshot at `zxid` is about to replace
-/// them. They may hold the only copy of some transactions.
+/// If the files are marked as damaged, moves all logs and snapshots aside and removes the mark. The snapshot at `zxid`
+/// is about to replace them, but they may hold the only copy of some transactions.
 pub(super) fn keep_damaged_files(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, zxid: Zxid) -> Result<(), Error> {
     if !is_damaged(disk, snap_dir)? {
         return Ok(());

@@ -39,8 +39,8 @@ pub(super) struct DiscardDirectory<'a> {
 }
 
 impl<'a> DiscardDirectory<'a> {
-    /// Chooses a name that is unused in all of `dirs`. For [`DiscardRetention::Latest`], deletes the earlier contents
-    /// instead.
+    /// Chooses a subdirectory name that is unused in both `dirs`. For [`DiscardRetention::Latest`], reuses
+    /// `<prefix>.latest` and deletes its earlier contents.
     pub(super) fn new(
         disk: &'a dyn Disk,
         dirs: [&Path; 2],
@@ -126,7 +126,8 @@ impl<'a> DiscardDirectory<'a> {
     }
 }
 
-/// Returns the subdirectories of `dir` whose files were kept with [`DiscardRetention::Latest`].
+/// Returns the paths of the subdirectories of `dir` for files kept with [`DiscardRetention::Latest`]. They may not
+/// exist.
 pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
     [REPLACED, TRUNCATED].map(|prefix| dir.join(latest(prefix)))
 }

@@ -18,10 +18,10 @@ pub struct StoredEpochs {
 /// Records in `snap_dir` whether the member may have lost earlier data.
 ///
 /// If `lost` is true, [`read_epochs`] reports no current epoch until a new one is written. This also holds after a
-/// crash in the middle of a sync with the leader.
+/// crash in the middle of a sync with the leader. If `lost` is false, an earlier record is replaced by epoch 0.
 ///
 /// # Errors
-/// Returns [`Error::Corrupt`] or [`Error::Io`] if `currentEpoch` cannot be read or written.
+/// Returns [`Error::Io`] if `currentEpoch` cannot be read or written.
 pub(super) fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> Result<(), Error> {
     let current = EpochFile::current(snap_dir);
     match (lost, current.is_marked_no_history(disk)?) {
@@ -52,7 +52,8 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
     }
     let mismatch = |reason| Error::EpochMismatch { dir: snap_dir.to_owned(), reason };
     let current = match stored_current {
-        // Both servers create `currentEpoch` first. The lost file may have contained -1.
+        // Menagerie and ZooKeeper create `currentEpoch` before `acceptedEpoch`, so the file was lost. It may have
+        // contained -1, so the epoch cannot be derived from the log.
         None if stored_accepted.is_some() => {
             return Err(mismatch(format!("currentEpoch is missing, although acceptedEpoch is {accepted}")));
         }

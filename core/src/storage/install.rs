@@ -113,7 +113,7 @@ pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result
     finish_with(disk, snap_dir, log_dir, DiscardRetention::Permanent)
 }
 
-/// Like [`finish`], for a caller that knows whether the old files may be the only copy of some writes.
+/// Completes a committed installation like [`finish`], but `retention` sets how long the replaced files are kept.
 pub(super) fn finish_with(
     disk: &dyn Disk,
     snap_dir: &Path,

@@ -64,8 +64,8 @@ impl LogIterator {
         })
     }
 
-    /// Also reports a gap where one of `zxids` is skipped. Without them, the loss of an epoch's last transactions or of
-    /// a whole epoch cannot be seen.
+    /// Makes the iterator also report a gap where the log skips one of `zxids`, which it is known to have contained.
+    /// Otherwise the loss of an epoch's last transactions, or of a whole epoch, cannot be detected.
     pub(super) fn expecting(self, zxids: Vec<Zxid>) -> Self {
         LogIterator { expected: zxids, ..self }
     }
@@ -111,8 +111,8 @@ impl LogIterator {
         }
     }
 
-    /// Makes the records and files that were added since the log was opened readable, if transaction `zxid` belongs in
-    /// the current file. Returns whether it does.
+    /// If transaction `zxid` belongs in the file being read, makes the records and files that were added since the log
+    /// was opened readable, and returns true. Otherwise returns false and changes nothing.
     pub(super) fn refresh_if_at(&mut self, zxid: Zxid) -> Result<bool, Error> {
         let files = log_files(self.disk.as_ref(), &self.dir)?;
         let Some(index) = files.iter().rposition(|(first, _)| *first <= zxid) else { return Ok(false) };

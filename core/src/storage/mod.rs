@@ -19,8 +19,8 @@
 //! [`DurableStore`], which performs the writes in call order.
 //!
 //! Durability guarantee: once [`TxnLog::sync`] has returned, [`recover`] finds all transactions appended before the
-//! call, even after a crash. Unsynced transactions may or may not be found. Recovery never yields a transaction that
-//! was not appended.
+//! call, even after a crash. With `forceSync=no`, this does not hold after a power failure. Unsynced transactions may
+//! or may not be found. Recovery never yields a transaction that was not appended.
 
 mod aside;
 mod backup;

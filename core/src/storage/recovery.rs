@@ -141,7 +141,8 @@ pub fn readable_prefix(
 /// directory.
 ///
 /// # Errors
-/// Same as [`recover`], for this one snapshot.
+/// Returns [`Error::Corrupt`] if the snapshot or a log is corrupt, or [`Error::Io`]. Unlike in [`recover`], a gap in
+/// the log is not an error: the replay continues, and the report lists the gap.
 pub fn recover_from_snapshot(
     disk: &Arc<dyn Disk>,
     file: &SnapshotFile,
@@ -169,7 +170,8 @@ pub fn recover_from_snapshot(
 /// the fuzzy snapshot. If the log ends before that zxid, returns the state at the end of the log.
 ///
 /// # Errors
-/// Same as [`recover`].
+/// Returns [`Error::Io`], or an error for which [`Error::is_damage`] is true if no snapshot is readable, or if the log
+/// is corrupt or has a gap.
 pub fn state_at(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
@@ -213,7 +215,8 @@ fn open_log(
 fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<DurableZxidWatermarks, Error> {
     let mut expected = DurableZxidWatermarks::read(disk, snap_dir)?;
     for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {
-        // ZooKeeper leaves an incomplete snapshot if it crashes during a SNAP sync, before it has acknowledged it.
+        // An incomplete snapshot is no evidence of a loss: ZooKeeper leaves one if it crashes during a SNAP sync,
+        // before it has acknowledged the snapshot.
         if file.zxid.counter() != 0 && snapshot::appears_complete(disk, &file)? {
             expected.raise(file.zxid);
         }

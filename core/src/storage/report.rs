@@ -59,7 +59,7 @@ pub struct RecoveryDigestReport {
     pub matched: u64,
     /// Number of stored digests that did not match the tree, since the last one that did.
     pub mismatched: u64,
-    /// Zxid of the first of these digests.
+    /// Zxid of the first digest counted in `mismatched`, or `None` if that count is 0.
     pub first_mismatch: Option<Zxid>,
 }
 

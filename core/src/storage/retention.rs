@@ -8,7 +8,7 @@ use super::{Disk, Error, damage, disk, purge_superseded};
 use crate::wire::Zxid;
 
 /// Keeps the newest `retain` complete snapshots (at least one) and the logs needed to recover from them, and deletes
-/// all older files.
+/// all older ones. If that deletes a snapshot, also deletes the superseded files that syncs have set aside.
 ///
 /// Returns the deleted snapshots followed by the deleted logs, each oldest first. Deletes nothing if there is no
 /// complete snapshot, or if the files are marked as damaged, because an old file may then be the only intact one.
@@ -33,7 +33,7 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
     // Keep the newest log that starts at or before the oldest retained snapshot. It may contain later transactions.
     let first_log = logs.iter().rposition(|(zxid, _)| *zxid <= oldest).unwrap_or(0);
     if snapshots.first().is_some_and(|file| file.zxid < oldest) {
-        // The files that a sync replaced are older than any snapshot that is deleted here.
+        // The superseded files that a sync set aside are kept only until the next purge that deletes a snapshot.
         purge_superseded(disk, snap_dir, log_dir)?;
     }
     let old_snapshots = snapshots.into_iter().filter(|file| file.zxid < oldest).map(|file| file.path);

@@ -14,7 +14,7 @@ use crate::wire::Zxid;
 
 const COPY_BUFFER_BYTES: usize = 256 << 10;
 
-/// The files of a running server.
+/// The data directories of a running server, whose files a scrub (a background integrity check) verifies.
 #[derive(Debug, Clone)]
 pub struct ScrubTarget {
     /// The file system.
@@ -115,8 +115,9 @@ impl ScrubTarget {
         if reached < through { Err(missing(reached, through)) } else { Ok(()) }
     }
 
-    /// Copies the readable part of a damaged snapshot into the subdirectory `name`, before a new snapshot with the same
-    /// zxid overwrites it. Moving it instead could leave a crashed server without any snapshot.
+    /// Copies the readable part of a damaged snapshot into the subdirectory `name`, and returns that subdirectory. Call
+    /// this before a new snapshot with the same zxid overwrites the file. Moving the file instead could leave a crashed
+    /// server without any snapshot.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the copy cannot be written.
@@ -135,7 +136,8 @@ impl ScrubTarget {
         Ok(dir)
     }
 
-    /// Moves the files that `damage` has made useless into subdirectories called `name`, and returns these.
+    /// Moves the files that `damage` has made useless into subdirectories called `name`. Returns the subdirectories
+    /// that received files.
     ///
     /// The log must have been rolled at `rolled`, and the newest snapshot, at `fresh`, must be verified and not older.
     /// If the log is damaged, all earlier logs and snapshots are moved: recovery from one of these snapshots, or a DIFF

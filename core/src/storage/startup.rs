@@ -257,7 +257,8 @@ impl StorageStartup<'_> {
         if self.options.is_member {
             set_history_lost(disk, snap_dir, true)?;
         } else {
-            // Clients have seen the lost zxids, and no election starts a new epoch. This fails only if none is left.
+            // Clients have seen the lost zxids, and a standalone server has no election that starts a new epoch, so
+            // start one here. That fails only if the epochs are exhausted, and the old zxid is then kept.
             let epochs_ahead = marks.last().epoch().saturating_sub(last.epoch()) + 1;
             let _ = state.start_new_history(RestoreOptions { without_ephemerals: false, epochs_ahead });
         }
@@ -268,7 +269,8 @@ impl StorageStartup<'_> {
         let (epoch, skipped) =
             (state.tree.last_zxid().epoch(), if self.options.is_member { EPOCHS_SKIPPED } else { 0 });
         EpochFile::accepted(snap_dir).write(disk, accepted.max(epoch).saturating_add(skipped))?;
-        // Not the old `currentEpoch`: it would let this member win an election against a more complete log.
+        // Write the epoch of the salvaged state. The old `currentEpoch` could let this member win an election against a
+        // member with a more complete log.
         EpochFile::current(snap_dir).write(disk, epoch)?;
         tracing::warn!(%last, acknowledged = %marks.last(), "loss accepted; continuing with the readable transactions");
         damage::forget_history(disk, snap_dir)

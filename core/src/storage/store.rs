@@ -26,7 +26,7 @@ pub struct StoreOptions {
     pub recover: RecoverOptions,
 }
 
-/// The persistent state of one ensemble member: its transaction log, snapshots and epoch files.
+/// The persistent state of one server: its transaction log, snapshots and, in an ensemble, its epoch files.
 ///
 /// Unless documented otherwise, every write method except [`DurableStore::append`] first makes all appended
 /// transactions durable, and any failure stops the store permanently. All later calls then fail with
@@ -42,7 +42,7 @@ pub struct DurableStore {
     /// `None` unless the store was opened by [`start`](super::start).
     watermarks: Option<DurableZxidWatermarkWriter>,
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
-    /// epoch files before the first write, which could remove that evidence.
+    /// epoch files before the first epoch write or snapshot installation, which could remove that evidence.
     unrecorded_loss: Option<u32>,
     retention: DiscardRetention,
     stopped: bool,
@@ -91,7 +91,7 @@ impl DurableStore {
         Ok(())
     }
 
-    /// Makes all appended transactions durable.
+    /// Writes all appended transactions, and fsyncs them unless `forceSync` is off.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the write or the fsync fails.
@@ -126,7 +126,8 @@ impl DurableStore {
         self.run_or_stop(|store| store.update_watermarks(|marks| marks.write_epochs(Some(epoch), None)))
     }
 
-    /// Durably writes `currentEpoch`, the epoch of the leader whose history this member has adopted.
+    /// Durably writes `currentEpoch`, the epoch of the leader whose history this member has adopted. Also removes the
+    /// damage markers, because the history is intact again.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the write fails.

@@ -53,8 +53,9 @@ impl DurableZxidWatermarks {
                 _ => {}
             }
         }
-        // If the member has accepted a later epoch, ZooKeeper may have run here and truncated the last epoch. The
-        // earlier epochs are committed, because a later one follows them.
+        // An `acceptedEpoch` above the recorded one means that ZooKeeper may have run in this directory and truncated
+        // the last epoch, so drop that epoch's bound. The earlier epochs are committed, because a later one follows
+        // them.
         let accepted = EpochFile::accepted(snap_dir).read(disk).ok().flatten();
         if accepted > marks.epochs.map(|(accepted, _)| accepted) && marks.epochs.is_some() {
             marks.ends.pop();

@@ -12,8 +12,8 @@ use crate::wire::Zxid;
 #[derive(Debug)]
 struct OutstandingProposal {
     zxid: Zxid,
-    /// The quorums that must acknowledge this proposal: from the configuration at proposal time, until a
-    /// reconfiguration replaces them.
+    /// The quorums that must acknowledge this proposal. Set when it is proposed, and replaced if a reconfiguration
+    /// commits before it.
     quorums: Arc<RequiredQuorums>,
 }
 
@@ -69,7 +69,8 @@ impl ProposalTracker {
         *acked = zxid.max(*acked);
     }
 
-    /// Withdraws the acknowledgements of `member` if its log now ends before them, at `last`. Returns whether it did.
+    /// Forgets all acknowledgements of `member` if it has acknowledged a zxid after `last`, where its log now ends.
+    /// Returns whether they were forgotten.
     pub(super) fn withdraw_acks_after(&mut self, member: ServerId, last: Zxid) -> bool {
         self.acked.get(&member).is_some_and(|acked| *acked > last) && self.acked.remove(&member).is_some()
     }

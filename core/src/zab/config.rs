@@ -33,9 +33,11 @@ pub struct ZabConfig {
     /// The maximum interval between resends of the same vote, in milliseconds. The minimum is
     /// [`ZabConfig::finalize_ms`].
     pub max_notification_ms: u64,
-    /// The number of transactions kept in memory for DIFF syncs (`commitLogCount`).
+    /// The number of transactions kept in memory for DIFF syncs (`commitLogCount`). More are kept while they are
+    /// uncommitted, or while a learner has not been sent them yet.
     pub window_entries: usize,
-    /// The maximum memory for the payloads of the committed transactions in the window, in bytes.
+    /// The memory limit for the transaction payloads in the window (the in-memory tail of the log), in bytes.
+    /// Uncommitted transactions count towards it, but are never evicted.
     pub window_bytes: usize,
     /// The maximum number of bytes queued for one learner's socket. Sending resumes once half of them are flushed.
     ///
@@ -60,16 +62,19 @@ pub struct ZabConfig {
     pub max_diff_syncs: usize,
     /// Whether the members compare their trees. If so, the caller must answer [`super::ZabOutput::DigestRequested`].
     pub compares_digests: bool,
-    /// Whether a leader's answer to a probe says if all connected members are Menagerie servers.
+    /// Whether this member, as leader, tells learners if all connected members are Menagerie servers. It does so in its
+    /// replies to their lag probes (`ZabInput::Probe`).
     pub reports_member_software: bool,
-    /// Whether this member can check unguessable session passwords, and does not ask for ZooKeeper's.
+    /// Whether this member has the secret for unguessable session passwords, and uses them in place of ZooKeeper's.
     pub protects_sessions: bool,
-    /// The last value of [`super::ZabOutput::UnconfirmedCopy`] before this start.
+    /// Whether the recovered tree comes from a leader's snapshot that no digest comparison has confirmed yet. This is
+    /// the last value of [`super::ZabOutput::UnconfirmedCopy`] before this start.
     pub is_unconfirmed_copy: bool,
 }
 
 impl ZabConfig {
-    /// Returns the settings for member `server_id` of `ensemble`, with ZooKeeper's defaults.
+    /// Returns the settings for member `server_id` of `ensemble`, with default timeouts and limits and with all
+    /// optional features off.
     pub fn new(server_id: ServerId, ensemble: EnsembleConfig) -> Self {
         ZabConfig {
             server_id,

@@ -125,13 +125,13 @@ impl PeerCore {
         self.activate_members(self.log.committed());
     }
 
-    /// Returns the last zxid to report to other members. A member that may have lost its data reports `NO_HISTORY`,
-    /// even if it has logged transactions since.
+    /// Returns the last logged zxid, as reported to other members. A member that may have lost its data reports
+    /// `NO_HISTORY` until it has finished a sync, even if it has logged transactions.
     pub(super) fn advertised_last_zxid(&self) -> Zxid {
         if self.epochs.has_history() { self.log.last() } else { NO_HISTORY }
     }
 
-    /// Records a verdict on this member's tree, and passes it to the caller.
+    /// Records the result of a digest comparison for this member's tree, and emits it as an output.
     pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: DigestVerdict) {
         let was_copy = self.tree.is_copy;
         self.tree.record(verdict);

@@ -15,7 +15,7 @@ use super::ServerId;
 use super::quorum::RequiredQuorums;
 use crate::wire::quorum::{DigestVerdict, DigestVote};
 
-/// The evidence about this member's tree.
+/// The results of digest checks so far, which indicate whether this member's tree is correct.
 #[derive(Debug, Default)]
 pub(super) struct TreeDigestEvidence {
     /// Whether the tree comes from a leader's snapshot and has not been confirmed since.
@@ -27,7 +27,7 @@ pub(super) struct TreeDigestEvidence {
 }
 
 impl TreeDigestEvidence {
-    /// Records a verdict on this member's tree.
+    /// Clears the doubts about this member's tree that `verdict`, the result of a digest comparison, resolves.
     pub(super) fn record(&mut self, verdict: DigestVerdict) {
         self.is_suspect &= verdict == DigestVerdict::NotCompared;
         self.is_copy &= verdict != DigestVerdict::Confirmed;
@@ -46,7 +46,8 @@ impl TreeDigestEvidence {
     }
 }
 
-/// Returns the digest that a quorum has, if any. `is_complete` means that no more votes will arrive.
+/// Returns the digest that a quorum of voters has reported, if any. Unconfirmed copies of a leader's tree count only if
+/// every voter has reported and all reports agree. `is_complete` means that no more votes will arrive.
 pub(super) fn quorum_digest(
     votes: &BTreeMap<ServerId, DigestVote>,
     quorums: &RequiredQuorums,

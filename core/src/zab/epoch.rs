@@ -108,7 +108,8 @@ impl Epochs {
         Epochs { history: HistoryLossState::Lost, ..self }
     }
 
-    /// Returns whether this member still has every transaction that it ever acknowledged.
+    /// Returns false if this member may have lost transactions that it acknowledged. An empty member that may be new
+    /// counts as having its history.
     pub fn has_history(self) -> bool {
         self.history != HistoryLossState::Lost
     }

@@ -6,7 +6,7 @@ use crate::wire::Zxid;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub(super) enum RoleExitReason {
-    /// The leader's quorum port could not be reached.
+    /// The elected server's quorum port could not be reached, or that server did not propose an epoch in time.
     #[error("cannot connect to the leader")]
     Unreachable,
     /// The connection to the leader closed.
@@ -30,7 +30,7 @@ pub(super) enum RoleExitReason {
     /// The server that was copying this member's history closed the connection.
     #[error("the transfer of this member's history has ended")]
     HistoryTransferEnded,
-    /// The lag behind the leader kept growing.
+    /// This learner's lag probes went unanswered for too long, so it is far behind the leader.
     #[error("this member keeps falling behind; check the network and the disk")]
     FallenBehind,
     /// Commits wait for the leader's disk, although a quorum of followers has logged the proposals.

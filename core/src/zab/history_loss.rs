@@ -20,7 +20,8 @@ impl ZabPeer {
         }
     }
 
-    /// Handles the epoch in a voter's notification, if this member has no epoch of its own.
+    /// Makes a member whose `acceptedEpoch` is 0 stop voting if it is empty and a voter's notification shows that an
+    /// epoch has begun. A member without history also accepts that epoch.
     ///
     /// An empty member is either new or wiped. It may help to start a new ensemble. But if the ensemble has had a
     /// leader, this member may have acknowledged transactions that the other members of a new quorum lack.

@@ -120,7 +120,8 @@ pub enum ZabInput {
         /// The learner's link.
         link: LinkId,
         /// The logged transactions: at least one, with no gaps. If the DIFF has not begun, they should be preceded by
-        /// the learner's last transaction, for the fingerprint.
+        /// the learner's last transaction. The DIFF then carries its fingerprint, which lets the learner detect an
+        /// unrelated history.
         entries: Vec<LogEntry>,
     },
     /// The range requested by [`super::ZabOutput::ReadHistory`] is not fully on disk, or is so large that a snapshot is
@@ -151,8 +152,8 @@ pub enum ZabInput {
         /// The sessions and their timeouts.
         Vec<SessionTouch>,
     ),
-    /// Learner: forwards a client request to the leader. The request is dropped if there is no leader; the caller
-    /// detects that through [`super::ZabOutput::RoleChanged`].
+    /// Learner: forwards a client request to the leader. The request is dropped unless this member has finished syncing
+    /// with a leader; the caller detects that through [`super::ZabOutput::RoleChanged`].
     Forward(
         /// The client request to forward.
         ForwardedRequest,
@@ -179,8 +180,10 @@ pub enum ZabInput {
         /// The link of the learner that asked. If `None`, the reply is [`super::ZabOutput::Synced`].
         link: Option<LinkId>,
     },
-    /// Requests a [`super::ZabOutput::ProbeAnswered`]. The request is dropped if there is no leader.
+    /// Starts a probe, which measures how far this member lags: [`super::ZabOutput::ProbeAnswered`] follows once all
+    /// transactions committed so far have been emitted. Dropped unless this member is an established leader or has
+    /// synced with one.
     Probe,
-    /// Learner: probes have gone unanswered for too long. Ends the current role.
+    /// Learner: its lag probes (`ZabInput::Probe`) have gone unanswered for too long. Ends the current role.
     FallenBehind,
 }

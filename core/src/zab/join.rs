@@ -15,7 +15,8 @@ use super::learner::Learner;
 use super::peer::{RoleState, ZabPeer};
 use super::{RoleExitReason, ZabOutput};
 
-/// The ratio of the join timeout to the time in which a superseded winner must confirm that it leads.
+/// Once another candidate's turn has begun, a learner gives the elected server the join timeout divided by this number
+/// to confirm that it leads.
 const QUERY_TIMEOUT_DIVISOR: u64 = 16;
 
 impl ZabPeer {
@@ -27,7 +28,8 @@ impl ZabPeer {
         }
     }
 
-    /// Gives up on a winner that no quorum has reached in time. Waiting for `initLimit` would delay the next candidate.
+    /// Runs the timers between an election and an established leader: asks a silent winner whether it leads, and gives
+    /// up on a winner that no quorum has reached in time. Waiting for `initLimit` would delay the next candidate.
     pub(super) fn check_join(&mut self, now_ms: u64) -> Result<(), RoleExitReason> {
         if self.join_deadline_ms().is_none_or(|at| at > now_ms) {
             if self.leader_query_ms().is_some_and(|at| at <= now_ms) {
@@ -63,7 +65,8 @@ impl ZabPeer {
         }
     }
 
-    /// Returns the evidence that a quorum can reach this member, if it has won but is not established.
+    /// Returns the progress that this member has made as an election winner that is not established yet. Returns `None`
+    /// if it has neither copied a more recent history nor started to sync a quorum.
     pub(super) fn join_progress(&self) -> Option<ElectionWinnerProgress> {
         match &self.state {
             RoleState::Learning(learner) if learner.has_copied_history(&self.core) => {

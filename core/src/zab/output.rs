@@ -108,8 +108,9 @@ pub enum ZabOutput {
         /// The packet to send.
         packet: ZabPacket,
     },
-    /// Send a SNAP packet with this zxid, followed by a snapshot that includes exactly the [`ZabOutput::Committed`]
-    /// transactions emitted before this output. Later packets on the link must follow the snapshot.
+    /// Send a SNAP packet with this zxid, followed by a snapshot that includes all [`ZabOutput::Committed`]
+    /// transactions emitted before this output. The snapshot may be fuzzy, and contain parts of later commits. Later
+    /// packets on the link must follow the snapshot.
     SendSnapshot {
         /// The learner's link.
         link: LinkId,
@@ -117,7 +118,8 @@ pub enum ZabOutput {
         zxid: Zxid,
     },
     /// Leader: reply with [`super::ZabInput::Flushed`] once all data queued on this link so far, including any
-    /// snapshot, has been written to the socket. The leader sends at most a few more megabytes until then.
+    /// snapshot, has been written to the socket. The leader stops sending transactions on the link while
+    /// `max_inflight_bytes` or more are unflushed.
     Flush {
         /// The learner's link.
         link: LinkId,
@@ -137,9 +139,9 @@ pub enum ZabOutput {
     ReadHistory {
         /// The learner's link.
         link: LinkId,
-        /// The learner's last zxid; the range starts after it.
+        /// The last zxid that the learner already had or has been sent. The range starts after it.
         after: Zxid,
-        /// The last zxid of the range. The whole range is committed.
+        /// The last zxid of the range, which is the last one before the in-memory window.
         through: Zxid,
         /// Whether the DIFF has already started. If so, the caller must not prefer a snapshot, however large the range
         /// is.
@@ -151,7 +153,8 @@ pub enum ZabOutput {
         link: LinkId,
     },
 
-    /// Apply a committed transaction. Transactions are delivered exactly once, in zxid order, without gaps.
+    /// Apply a committed transaction. Transactions are delivered once, in zxid order and without gaps. A transaction
+    /// that is already in the recovered state or in an installed snapshot is not delivered.
     Committed {
         /// The transaction's zxid.
         zxid: Zxid,
@@ -196,8 +199,8 @@ pub enum ZabOutput {
         /// The result for this member.
         verdict: DigestVerdict,
     },
-    /// Save the value for [`super::ZabConfig::is_unconfirmed_copy`]. `true` must be durable before any later output is
-    /// executed.
+    /// Store this flag on disk, and pass it as [`super::ZabConfig::is_unconfirmed_copy`] at the next start. `true` must
+    /// be durable before any later output is executed.
     UnconfirmedCopy(
         /// Whether the tree comes from a leader's snapshot and no quorum has confirmed it since.
         bool,
@@ -231,7 +234,8 @@ pub enum ZabOutput {
         /// Whether the session is still valid.
         valid: bool,
     },
-    /// The oldest `sync` of this member is complete once every earlier [`ZabOutput::Committed`] is applied.
+    /// Answers this member's oldest pending `sync` request. Reply to the client once every earlier
+    /// [`ZabOutput::Committed`] is applied.
     Synced,
     /// Every transaction that was committed before the oldest unanswered [`super::ZabInput::Probe`] has been emitted.
     ProbeAnswered,

@@ -20,8 +20,8 @@ use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{DigestVote, ServerState, TreeDigestMessage, VoteNotification, ZabPacket};
 
-/// The initial and maximum backoff after a role ended before it served clients, in milliseconds. The backoff doubles
-/// after each consecutive failure.
+/// The initial backoff after a role ended before it served clients, in milliseconds. It doubles after each consecutive
+/// failure, up to `MAX_RETRY_DELAY_MS`.
 const MIN_RETRY_DELAY_MS: u64 = 10;
 const MAX_RETRY_DELAY_MS: u64 = 160;
 /// The maximum number of learner connections held while this server's election is still running.
@@ -46,7 +46,7 @@ pub(super) enum RoleState {
     Learning(Box<Learner>),
 }
 
-/// The leaders that a member has refused since it last served clients.
+/// How often a member has refused to sync with a leader since it last served clients (see `refusal.rs`).
 #[derive(Debug, Default)]
 pub(super) struct RefusedLeaders {
     pub(super) count: u32,
@@ -221,7 +221,8 @@ impl ZabPeer {
         }
     }
 
-    /// Returns the learner statistics, or `None` if this member is not the leader.
+    /// Returns the learner statistics, or `None` if this member is in an election or is a learner. The leader need not
+    /// be established yet.
     pub fn learner_stats(&self) -> Option<LearnerStats> {
         match &self.state {
             RoleState::Leading(leader) => Some(leader.learner_stats(|id| self.core.members.quorums().is_voter(id))),
@@ -251,8 +252,9 @@ impl ZabPeer {
         }
     }
 
-    /// Returns whether the leader and all members connected to it are known to be Menagerie servers. A learner knows
-    /// this as of its last probe.
+    /// Returns whether the leader and all members connected to it are known to be Menagerie servers. They are
+    /// recognized by their support for digest comparison, so one with digests disabled does not count. A learner knows
+    /// the answer as of its last lag probe.
     pub fn has_only_menagerie_members(&self) -> bool {
         match &self.state {
             RoleState::Looking => false,
@@ -261,8 +263,8 @@ impl ZabPeer {
         }
     }
 
-    /// Returns whether this member and its leader have [`ZabConfig::protects_sessions`]. A ZooKeeper leader does not.
-    /// Always true on a standalone server.
+    /// Returns whether both this member and its leader have [`ZabConfig::protects_sessions`] set. False during an
+    /// election and under a ZooKeeper leader. Always true on a standalone server.
     pub fn leader_protects_sessions(&self) -> bool {
         match &self.state {
             RoleState::Looking => false,
@@ -624,7 +626,8 @@ impl ZabPeer {
 
     pub(super) fn restart_election(&mut self, now_ms: u64, reason: RoleExitReason) {
         if matches!(&self.state, RoleState::Learning(learner) if learner.awaits_leader_info()) {
-            // Stay in the election for as long as the attempt took, so that the other learners' attempts fail too.
+            // Do not rejoin this winner for as long as the failed attempt took. The other learners' attempts then time
+            // out too, and a quorum is free to elect another server.
             self.election.avoid_leader(now_ms + now_ms.saturating_sub(self.role_started_ms));
         }
         let progress = self.join_progress();

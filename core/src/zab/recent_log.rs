@@ -123,7 +123,8 @@ impl RecentLog {
         zxid == self.base || self.at_or_before(zxid) == Some(zxid)
     }
 
-    /// Returns the newest position at or before `zxid`, or `None` if `zxid` is older than the window.
+    /// Returns the zxid of the newest entry at or before `zxid`, or the base if there is no such entry. Returns `None`
+    /// if `zxid` is below the base.
     pub fn at_or_before(&self, zxid: Zxid) -> Option<Zxid> {
         match self.index_after(zxid) {
             0 => (self.base <= zxid).then_some(self.base),

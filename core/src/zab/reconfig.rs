@@ -77,8 +77,8 @@ impl PeerCore {
         self.emit_reachable();
     }
 
-    /// Emits `ZabOutput::Reachable` if the set of peers changed. Must be called before any message to a new peer is
-    /// emitted.
+    /// Emits `ZabOutput::Reachable` if the peers, their addresses or their roles changed. Must be called before any
+    /// message to a new peer is emitted.
     fn emit_reachable(&mut self) {
         if let Some(members) = self.members.newly_reachable().cloned() {
             self.emit(ZabOutput::Reachable(members));

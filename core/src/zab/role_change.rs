@@ -45,7 +45,8 @@ impl ZabPeer {
         }
     }
 
-    /// Steps down once a transfer of leadership has drained, and nominates the successor in the next election.
+    /// Advances a transfer of leadership. Once the outstanding proposals are committed or the deadline has passed,
+    /// steps down, and votes for the successor if that follower has the whole log.
     pub(in crate::zab) fn conclude_transfer(&mut self, now_ms: u64) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let TransferStep::StepDown { successor } = leader.advance_transfer(&self.core) else { return };

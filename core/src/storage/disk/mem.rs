@@ -35,7 +35,7 @@ impl MemDisk {
     }
 
     /// Lets the next `after` modifying operations succeed, then fails all later ones with `kind` until
-    /// [`MemDisk::clear_fault`] is called.
+    /// [`MemDisk::clear_fault`] is called or a crash is simulated.
     pub fn fail_after(&self, after: u64, kind: io::ErrorKind) {
         self.state().fault = Some((after, kind));
     }

@@ -136,7 +136,7 @@ impl MemDiskState {
         result
     }
 
-    /// Like `write`, for a few bytes within one page, which a failed call leaves unchanged.
+    /// Writes a few bytes within one page. Unlike with `write`, an injected fault leaves the file unchanged.
     pub(super) fn overwrite(&mut self, inode: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_fault()?;
         self.file_mut(inode)?.change(FileChange::Write { offset, bytes: bytes.to_vec() });

@@ -21,8 +21,8 @@ pub use real::RealDisk;
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Opens a file for writing, creating it or truncating it to zero length.
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>>;
-    /// Like [`Disk::create`], but gives the file the permissions of `model`, and its owner and group where allowed. A
-    /// missing `model` is ignored.
+    /// Like [`Disk::create`], but gives the file the permissions of `model`, and its owner and group where allowed.
+    /// `model` is ignored if it is missing, and by the default implementation.
     fn create_like(&self, path: &Path, _model: &Path) -> io::Result<Box<dyn WritableFile>> {
         self.create(path)
     }
@@ -46,11 +46,12 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn sync_file(&self, path: &Path) -> io::Result<()>;
     /// Fsyncs a directory, which makes its entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Returns the sorted names of the files in a directory.
+    /// Returns the sorted names of the files in a directory, without its subdirectories.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Creates a directory and any missing parents, and makes the new entries durable.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Takes an exclusive advisory lock on a directory. The lock is released when it is dropped or the process exits.
+    /// Succeeds without locking if the file system does not support locks.
     ///
     /// # Errors
     /// Returns [`io::ErrorKind::WouldBlock`] if the directory is already locked.

@@ -34,7 +34,8 @@ fn lacks_a_sector(record: &[u8], offset: u64, stored: i64, computed: i64) -> boo
     let in_first_sector = SECTOR_BYTES - (offset % SECTOR_BYTES as u64) as usize;
     let (first, rest) = record.split_at(in_first_sector.min(record.len()));
     let is_zeros = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
-    // A checksum starts with zeros anyway, so the loss of a few bytes must explain the whole difference.
+    // If the first sector holds only part of the checksum, zeros there prove nothing, because a checksum starts with
+    // zeros. That sector counts as lost only if zeroing the same bytes of `computed` yields `stored`.
     let lacks_first = match first.len() {
         lost @ ..CHECKSUM_BYTES => stored as u64 == (computed as u64 & (u64::MAX >> (8 * lost))),
         _ => is_zeros(first),

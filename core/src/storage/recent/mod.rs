@@ -1,5 +1,5 @@
 //! Reads the tail of the transaction log, or a range of it, for a DIFF sync. Returns only contiguous transactions,
-//! because a learner cannot detect a gap.
+//! because a learner cannot detect every gap.
 //!
 //! Within an epoch, zxids are consecutive and the counter starts at 1. A gap between two epochs cannot be seen from the
 //! zxids alone. It can occur where a ZooKeeper server installed a leader's snapshot and kept its old log. In that case
@@ -20,7 +20,7 @@ use crate::wire::Zxid;
 /// The last entries of a transaction log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecentLogEntries {
-    /// The zxid that precedes the first entry, or the last logged zxid if `entries` is empty.
+    /// The zxid that precedes the first entry. If `entries` is empty, the zxid at which they were requested to end.
     pub before: Zxid,
     /// The encoded entries, in zxid order and without gaps.
     pub entries: Vec<(Zxid, Bytes)>,
@@ -204,8 +204,8 @@ pub struct LogRangeIterator {
     through: Zxid,
 }
 
-/// Opens the range of the log in `log_dir` after `after`, up to and including `through`. If files are purged while the
-/// range is being read, the iteration ends with an error.
+/// Opens the range of the log in `log_dir` after `after`, up to and including `through`. If a file of the range is
+/// purged before the iterator has opened it, the iteration ends with an error.
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] or [`Error::Io`] if the first entry cannot be read.

@@ -72,7 +72,8 @@ fn encode_sessions_and_acls(
         (progress == SnapshotProgress::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
     let passwords = cursor.session_passwords().to_acls();
     out.put_int((cursor.acls().len() + usize::from(placeholder.is_some()) + passwords.len()) as i32);
-    // The ACLs of znodes have positive keys or -1, so no client can forge one of these entries.
+    // Session passwords are stored as ACL table entries with keys from -2 downwards. The ACLs of znodes have positive
+    // keys or -1, so no client can forge such an entry.
     for (entry, number) in passwords.into_iter().zip(2_i64..) {
         put_acl(-number, &[entry], &mut out);
     }

@@ -17,7 +17,7 @@ use crate::wire::Zxid;
 /// The contents of a snapshot, loaded into memory.
 #[derive(Debug)]
 pub struct SnapshotImage {
-    /// The data tree. Its last zxid is the zxid in the file name.
+    /// The data tree. Its last zxid is the zxid in the file name, or in the SNAP packet for a stream.
     pub tree: DataTree,
     /// Session timeouts in milliseconds, keyed by session id.
     pub sessions: BTreeMap<i64, i32>,

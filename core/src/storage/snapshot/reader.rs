@@ -19,7 +19,8 @@ use crate::wire::txn::DIGEST_VERSION;
 const SEAL_BYTES: usize = 13;
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// The tree digest stored in a snapshot. Its zxid is at or after the snapshot's zxid.
+/// The tree digest stored in a snapshot. Its zxid is normally at or after the snapshot's zxid, but can be one
+/// transaction behind in a snapshot that ZooKeeper wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotDigest {
     /// Zxid of the transaction after which the digest was computed.

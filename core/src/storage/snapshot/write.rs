@@ -59,8 +59,8 @@ pub struct WrittenSnapshot {
 /// under a short read lock if the tree is shared. The tree may change between calls.
 ///
 /// # Errors
-/// Returns [`Error::Io`], or [`Error::TreeReplaced`] if `with_tree` provides a different tree than the cursor's. No
-/// snapshot file is left behind.
+/// Returns [`Error::Io`], or [`Error::TreeReplaced`] if `with_tree` provides a different tree than the cursor's. An
+/// incomplete file never gets the final name.
 pub fn write(
     disk: &dyn Disk,
     dir: &Path,

@@ -186,8 +186,8 @@ impl TxnLog {
         Ok(())
     }
 
-    /// Returns the last zxid that this instance has made durable. Before the first sync, this is zero or the zxid
-    /// passed to `open_after`.
+    /// Returns the last zxid that this instance has synced, which is durable unless `force_sync` is off. Before the
+    /// first sync, this is zero or the zxid passed to `open_after`.
     pub fn durable(&self) -> Zxid {
         self.durable
     }

@@ -19,14 +19,16 @@ use crate::zab::{ServerId, ZabConfig};
 
 /// The distance between two ranks in a vote's epoch field. It exceeds every epoch.
 const RANK_STEP: i64 = 1 << 32;
-/// The rank of a claim by a member that has never failed. Each round up to its last failure subtracts one.
+/// The rank of a claim by a member that has never failed to become leader. After a failure, the number of the failed
+/// round is subtracted, so the member that failed longest ago ranks highest.
 const TOP_RANK: i64 = 1 << 30;
-/// The minimum join timeout of a plain winner, in multiples of `finalize_ms`.
+/// The minimum time that learners have to connect to the winner of an ordinary election, in multiples of `finalize_ms`.
 const MIN_PLAIN_TIMEOUT_FACTOR: u64 = 10;
 /// The ratio of a plain winner's join timeout to a fallback winner's. After a silent partition, all voters need a turn
 /// between `syncLimit` and `initLimit`. With the default settings, five turns take 3.5 s out of 10 s.
 const FALLBACK_TIMEOUT_DIVISOR: u64 = 4;
-/// How often in a row a fallback winner keeps its turn after an interrupted sync.
+/// The number of consecutive times that the winner of a fallback election may try again after an interrupted sync,
+/// before another candidate gets a turn.
 const MAX_SYNC_RETRIES: u32 = 3;
 
 /// Returns the candidate's epoch in a vote's epoch field, without its rank. Returns 0 for -1, which means no epoch.
@@ -36,7 +38,8 @@ pub(in crate::zab) fn epoch_in_vote(peer_epoch: i64) -> u32 {
 }
 
 impl ElectionVote {
-    /// Returns whether the candidate claims or yields, so that its log may not be the most recent one.
+    /// Returns whether the vote's epoch field carries a fallback rank, so that the candidate's log may not be the most
+    /// recent one. Also true for an empty vote.
     pub(in crate::zab) fn is_fallback(&self) -> bool {
         !(0..RANK_STEP).contains(&self.peer_epoch)
     }
@@ -49,7 +52,7 @@ impl ElectionVote {
 /// A period in which a quorum takes part in elections but this member gets no leader, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 struct ElectionStallPeriod {
-    /// The time from which this member claims turns.
+    /// The time from which this member's vote for itself is a claim, which outranks all ordinary votes.
     claims_from_ms: u64,
     /// The last time at which a quorum was LOOKING.
     confirmed_ms: u64,
@@ -78,7 +81,7 @@ enum ElectionFallbackPriority {
 /// One member's record of failed elections. It is reset when the member has an established leader.
 #[derive(Debug, Default)]
 pub(super) struct ElectionFallback {
-    /// The initial time that a quorum has to connect to a plain winner, in milliseconds.
+    /// The initial time that a quorum has to connect to the winner of an ordinary election, in milliseconds.
     plain_timeout_ms: u64,
     /// `initLimit`, the upper bound of all timeouts, in milliseconds.
     max_timeout_ms: u64,
@@ -113,8 +116,8 @@ impl ElectionFallback {
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
-    /// Returns the time that learners have to connect to the winner of `vote`, in milliseconds. It doubles whenever all
-    /// `voters` have had two turns, in case the network is only slow.
+    /// Returns the time that learners have to connect to the winner of `vote`, in milliseconds. In case the network is
+    /// only slow, it doubles after every `2 * voters` failed turns, up to `initLimit`.
     pub(super) fn join_timeout_ms(&self, vote: &ElectionVote, voters: usize) -> u64 {
         let initial_ms = self.plain_timeout_ms / if vote.is_fallback() { FALLBACK_TIMEOUT_DIVISOR } else { 1 };
         let doublings = (self.failed_turns as usize / (2 * voters.max(1))).min(16);
@@ -135,7 +138,8 @@ impl ElectionFallback {
             self.failed_turns = 0;
         }
         let claims_from_ms = match ongoing {
-            // Another member has already waited. Waiting again would give that member several turns in a row.
+            // A claim shows that another member has already waited out the stall. If this member waited too, that
+            // member would get several turns in a row.
             _ if vote.is_claim() => now_ms,
             Some(stall) => stall.claims_from_ms,
             None => now_ms + self.plain_timeout_ms,
@@ -147,7 +151,7 @@ impl ElectionFallback {
         self.quorum_since_ms.is_some()
     }
 
-    /// Starts this round's turn, unless it has started.
+    /// Records `now_ms` as the start of the candidate's turn in this round, unless a start is already recorded.
     pub(super) fn start_turn(&mut self, now_ms: u64) {
         self.turn_since_ms.get_or_insert(now_ms);
     }
@@ -211,7 +215,8 @@ impl ElectionFallback {
         self.priority = ElectionFallbackPriority::Yielding;
     }
 
-    /// Makes this member win the next round too, if its `progress` with `vote` justifies that. Returns whether it does.
+    /// Makes this member outrank all other claims in the next round, if the `progress` that it made as the winner with
+    /// `vote` justifies another attempt. Returns whether it gets that attempt.
     pub(super) fn try_keep_turn(&mut self, vote: &ElectionVote, progress: ElectionWinnerProgress) -> bool {
         match progress {
             // These retries need no limit, because each copy makes this member's history more recent.
@@ -225,7 +230,8 @@ impl ElectionFallback {
         true
     }
 
-    /// Returns the amount to add to the epoch in this member's vote for itself.
+    /// Returns the fallback rank to add to the epoch field of this member's vote for itself. It is positive for a
+    /// claim, negative if the member should lose the round, and zero for an ordinary vote.
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {

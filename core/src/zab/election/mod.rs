@@ -42,7 +42,7 @@ pub(super) struct ElectionVote {
     pub(super) zxid: Zxid,
     /// The election round in which the vote was cast.
     pub(super) round: i64,
-    /// The candidate's current epoch.
+    /// The candidate's `currentEpoch`. In a fallback election, a rank is added to it (see `fallback.rs`).
     pub(super) peer_epoch: i64,
 }
 
@@ -77,7 +77,7 @@ struct SentVoteReply {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ElectedLeaderConfirmation {
     Unknown,
-    /// It was asked, and has not reported LEADING.
+    /// This server has asked the elected server for its state, and has not received LEADING since.
     Queried,
     Confirmed,
 }
@@ -180,8 +180,8 @@ impl FastLeaderElection {
         self.config = members.current().to_string().into();
     }
 
-    /// Parses the configuration text of a notification. Returns `None` without parsing in the common case that the text
-    /// equals this server's configuration or the last one parsed.
+    /// Parses the configuration text of a notification. Returns `None` if the text is invalid. Also returns `None`,
+    /// without parsing, in the common case that it equals this server's configuration or the last text parsed.
     pub(super) fn parse_unseen_config(&mut self, text: &Bytes) -> Option<EnsembleConfig> {
         if *text == self.config || *text == self.other_config {
             return None;
@@ -214,7 +214,8 @@ impl FastLeaderElection {
         self.resend_interval_ms = self.min_resend_ms;
         self.settled_votes.clear();
         self.joined = None;
-        // No member's log ends after the old leader's, so this vote outranks all others, also on ZooKeeper members.
+        // A leader that steps down votes for its successor with a zxid beyond its own log. No member's log is longer,
+        // so this vote outranks all ordinary votes, also on ZooKeeper members.
         let nomination = |nominee| self.vote_for(nominee, last.max(Zxid::new(epoch, 0)).next(), epoch);
         let first_vote = self.nominee.map_or_else(|| self.initial_vote(now_ms), nomination);
         self.new_round(first_vote);
@@ -336,7 +337,7 @@ impl FastLeaderElection {
     /// Runs the election timers: withdraws an expired candidacy, abandons a round without a winner, and resends the
     /// vote with exponential backoff.
     pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<ZabOutput>) {
-        // The warning would blame the network, although this server has refused the leader.
+        // Skip the warning while this server refuses a candidate: it would wrongly blame the network.
         if self.excluded.values().all(|until_ms| now_ms >= *until_ms) {
             self.warn_if_stalled(now_ms);
         }
@@ -383,7 +384,8 @@ impl FastLeaderElection {
         self.monitor.missing_votes(self.me, self.has_history(), &self.quorums)
     }
 
-    /// Handles a new election connection. Resends the vote, which the peer may have missed.
+    /// Handles a new election connection. During an election, resends the vote if the peer is a voter, because the peer
+    /// may have missed it.
     pub(super) fn link_up(&mut self, now_ms: u64, state: ServerState, peer: ServerId, out: &mut VecDeque<ZabOutput>) {
         self.unreachable.remove(&peer);
         if state == ServerState::Looking && self.quorums.is_voter(peer) {
@@ -392,7 +394,8 @@ impl FastLeaderElection {
         }
     }
 
-    /// Ignores votes for `candidate` until `until_ms`, or until it stops, because it may restart with other data.
+    /// Ignores votes for `candidate` until `until_ms`, or until its election connection closes, because it may then
+    /// restart with other data.
     pub(super) fn exclude(&mut self, candidate: ServerId, until_ms: u64) {
         self.excluded.insert(candidate, until_ms);
     }
@@ -407,7 +410,8 @@ impl FastLeaderElection {
         self.unreachable.contains(&peer)
     }
 
-    /// Marks the peer as unreachable. Except at startup, the election then does not wait for its vote.
+    /// Marks the peer as unreachable, and stops ignoring votes for it. Once this server has had a leader, elections do
+    /// not wait for the vote of an unreachable peer.
     pub(super) fn link_down(&mut self, now_ms: u64, peer: ServerId) {
         self.monitor.on_link_down(peer);
         self.excluded.remove(&peer);
@@ -477,7 +481,8 @@ impl FastLeaderElection {
         self.received.insert(from, received);
     }
 
-    /// Handles a vote for a non-voter by joining the sender's round, if that round is later.
+    /// Handles a vote that is not counted, because its candidate is not a voter or was refused. Joins the sender's
+    /// round if the sender is LOOKING in a later one.
     ///
     /// A server that does not yet know it is a voter in the pending configuration sends an empty vote and then adopts
     /// the others' vote. Its vote may be needed for a quorum, so the rounds must match.
@@ -489,8 +494,8 @@ impl FastLeaderElection {
         }
     }
 
-    /// Handles a FOLLOWING or LEADING notification. Joins the leader if a quorum supports it and the leader itself
-    /// reports LEADING, or if this server has voted for it in the round that it won.
+    /// Handles a FOLLOWING or LEADING notification. Joins a server that reports LEADING if a quorum supports it, if
+    /// this server voted for it in the round that it won, or if it won this or a later round with a fallback vote.
     fn on_established_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote) {
         let ReceivedVote { vote, version, state } = received;
         if self.avoided.is_some_and(|(failed, until_ms)| {
@@ -553,7 +558,8 @@ impl FastLeaderElection {
         }
     }
 
-    /// Returns the time at which the election ends and the winning vote, unless further votes change them.
+    /// Returns the time at which the election ends and the winning vote, or `None` if there is no winner yet. Further
+    /// votes can change the result.
     fn outcome(&self) -> Option<(u64, ElectionVote)> {
         if let Some(joined) = self.joined {
             return Some((self.not_before_ms, joined));
@@ -587,13 +593,13 @@ impl FastLeaderElection {
         Some((self.not_before_ms.max(since_ms + self.fallback.quorum_search_ms()), vote))
     }
 
-    /// Returns when to abandon the current round, unless it is about to end.
+    /// Returns when to abandon the current round, or `None` if it has a winner or no quorum takes part in it.
     fn round_deadline_ms(&self) -> Option<u64> {
         self.fallback.round_deadline_ms(&self.vote, self.quorums.voters().len()).filter(|_| self.outcome().is_none())
     }
 
-    /// Returns whether `vote` ranks above `than`: by epoch, then zxid, then server id. A candidate that may not lead
-    /// loses to any candidate that may.
+    /// Returns whether `vote` ranks above `than`: by epoch (including any fallback rank), then zxid, then server id. A
+    /// candidate that may not lead loses to any candidate that may.
     fn beats(&self, vote: &ElectionVote, than: &ElectionVote) -> bool {
         let rank = |vote: &ElectionVote| (self.quorums.may_lead(vote.leader), vote.peer_epoch, vote.zxid, vote.leader);
         rank(vote) > rank(than)
@@ -670,9 +676,10 @@ impl FastLeaderElection {
     }
 }
 
-/// The time between the end of an election and an established leader.
+/// Methods for the phase between the end of an election and the establishment of its winner as leader.
 impl FastLeaderElection {
-    /// Notifies the voters if this server has won with a fallback vote, because they wait for that.
+    /// Sends LEADING to the voters if this server has won with a fallback vote. They do not join such a winner until it
+    /// reports LEADING.
     pub(super) fn announce_victory(&self, out: &mut VecDeque<ZabOutput>) {
         if self.vote.leader == self.me && self.vote.is_fallback() {
             tracing::warn!("earlier elections produced no leader; trying to lead. Check the network between members");
@@ -713,7 +720,7 @@ impl FastLeaderElection {
         self.send_vote(self.vote.leader, ServerState::Looking, out);
     }
 
-    /// Ignores reports of the last winner's victory until `until_ms`.
+    /// Until `until_ms`, ignores FOLLOWING and LEADING notifications that name the last election's winner and round.
     pub(super) fn avoid_leader(&mut self, until_ms: u64) {
         self.avoided = Some((self.vote, until_ms));
     }
@@ -738,7 +745,8 @@ impl FastLeaderElection {
         vote.is_fallback() || (self.joined.is_none() && self.quorum_since_ms.is_none())
     }
 
-    /// Records that this server's role ended before the leader was established.
+    /// Records that this server's role ended before the leader was established. If this server was the winner, decides
+    /// whether it keeps its turn or counts as failed.
     pub(super) fn on_role_failed(&mut self, progress: Option<ElectionWinnerProgress>, is_superseded: bool) {
         if self.vote.leader != self.me {
             return;

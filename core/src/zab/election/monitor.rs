@@ -17,7 +17,7 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 pub(super) struct ElectionMonitor {
     /// Peers that have sent a notification on their current connection.
     responsive: BTreeSet<ServerId>,
-    /// Peers whose last notification in this election showed that they may have lost data.
+    /// Voters whose last notification showed that they may have lost data. Cleared while a leader is established.
     without_history: BTreeSet<ServerId>,
     next_report_ms: u64,
 }

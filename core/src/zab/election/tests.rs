@@ -278,12 +278,13 @@ fn reply_from_a_non_member_gets_no_reply() {
     assert_eq!(one.take_sent(), []);
 }
 
-/// Returns `plain` as the claim of a member that has never failed.
+/// Adds the highest ordinary fallback rank to `plain`: that of a member that has never failed to become leader.
 fn claim(plain: VoteNotification) -> VoteNotification {
     VoteNotification { peer_epoch: (1 << 62) + plain.peer_epoch, ..plain }
 }
 
-/// Without this limit, a member that cannot reach an established leader could keep another member from ever joining it.
+/// If one round could interrupt a member repeatedly, a member that cannot reach an established leader could keep
+/// another member from ever joining it.
 #[test]
 fn each_round_supersedes_a_winner_only_once() {
     let mut one = looking(1);

@@ -8,7 +8,7 @@ use super::{Leader, LearnerHandlerStage};
 use crate::zab::core::PeerCore;
 
 impl Leader {
-    /// Returns whether a connected learner can check only ZooKeeper's passwords.
+    /// Returns whether any connected learner cannot check unguessable session passwords, such as a ZooKeeper server.
     pub(in crate::zab) fn has_unprotecting_learner(&self) -> bool {
         self.learners.values().any(|it| !it.protects_sessions && it.stage != LearnerHandlerStage::Unidentified)
     }

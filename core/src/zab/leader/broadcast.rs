@@ -112,7 +112,7 @@ impl Leader {
     }
 
     /// Records that member `id` has made the log durable up to `zxid`, and commits the proposals that now have a
-    /// quorum.
+    /// quorum. Does nothing unless the leader is established and `id` has synced with it.
     pub(super) fn record_ack(&mut self, core: &mut PeerCore, id: ServerId, zxid: Zxid, now_ms: u64) {
         if !matches!(self.phase, LeaderPhase::Broadcast) || !self.synced_members.contains(&id) {
             return;

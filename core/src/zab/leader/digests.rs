@@ -12,7 +12,7 @@ use crate::zab::core::PeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{LinkId, ServerId, ZabOutput};
 
-/// The leader's schedule of comparisons.
+/// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct DigestRounds {
     current: Option<DigestRound>,
@@ -36,7 +36,8 @@ struct DigestRound {
 }
 
 impl Leader {
-    /// Starts a round now, or as soon as the current one is decided.
+    /// Starts a comparison of tree digests now, or as soon as the current one is decided. No comparison starts before
+    /// the leader is established, or if digests are disabled.
     pub(in crate::zab) fn compare_digests_soon(&mut self, core: &mut PeerCore) {
         self.digests.is_urgent = true;
         self.advance_digest_rounds(core);
@@ -130,7 +131,7 @@ impl Leader {
         (!is_complete && !self.digests.is_urgent).then_some(round)
     }
 
-    /// Logs all digests for each outvoted member, and once per dispute.
+    /// Logs the digests of all members if `member` was outvoted, or if the leader's own tree has just become disputed.
     fn log_verdict(&mut self, round: &DigestRound, member: ServerId, link: Option<LinkId>, verdict: DigestVerdict) {
         let is_disputed = verdict == DigestVerdict::Disputed;
         let is_new_dispute =

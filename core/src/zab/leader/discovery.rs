@@ -156,7 +156,7 @@ impl Leader {
             tracing::warn!(learner = learner.id, %last, "learner no longer reports transactions that it acknowledged");
         }
         if last == NO_HISTORY {
-            // The learner has given up the tree that differed.
+            // The learner asks for a snapshot, so its old tree no longer counts as evidence against the leader's.
             core.tree.set_disputed(learner.id, false);
         }
         learner.stage = LearnerHandlerStage::EpochAcked { last };
@@ -167,7 +167,8 @@ impl Leader {
         Ok(())
     }
 
-    /// Returns the learner with the most recent history, if a quorum would accept the epoch once the leader has it.
+    /// Returns the learner with the most recent history, for the leader to copy. Returns `None` if no learner is ahead
+    /// of the leader, or if no quorum would accept the epoch even after the copy.
     pub(in crate::zab) fn history_donor(&self, core: &PeerCore) -> Option<(LinkId, ServerId)> {
         let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase else { return None };
         let newer = || self.learners.iter().filter(|(_, learner)| learner.newer_history.is_some());
@@ -176,7 +177,7 @@ impl Leader {
         core.members.quorums().are_met(would_accept).then_some((*link, best.id))
     }
 
-    /// Records whether the connected voters can still establish this leader.
+    /// Updates `quorum_missing_since_ms` according to whether the leader and its usable learners form a quorum.
     pub(in crate::zab) fn track_quorum(&mut self, core: &PeerCore, now_ms: u64) {
         let can_count = |learner: &LearnerHandler| match (&self.phase, learner.stage) {
             (_, LearnerHandlerStage::Unidentified) => false,

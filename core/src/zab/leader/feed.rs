@@ -124,7 +124,8 @@ impl Leader {
         self.feed(core, link);
     }
 
-    /// Queues a reply for a learner, to be sent once the commit of `after` has been sent.
+    /// Queues a reply for a learner, to be sent once the commit of `after` has been sent. The reply is dropped unless
+    /// the learner has been sent UPTODATE.
     pub(super) fn defer_reply(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, packet: ZabPacket) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == LearnerHandlerStage::Active)
         else {

@@ -137,7 +137,7 @@ pub struct LearnerStats {
     pub synced_non_voters: usize,
     /// The synced observers, each with the last zxid sent to it.
     pub synced_observers: Vec<(ServerId, Zxid)>,
-    /// The number of forwarded `sync` requests waiting for earlier proposals to commit.
+    /// The number of forwarded `sync` requests that wait for a quorum to confirm the leader, or for earlier commits.
     pub pending_syncs: usize,
 }
 

@@ -85,7 +85,7 @@ struct LearnerHandler {
     /// Whether the learner waits for a snapshot that the leader withholds because its tree is disputed.
     is_snapshot_withheld: bool,
     pings: LearnerPings,
-    /// Whether the learner sends its history on request.
+    /// Whether the learner is a voter that has offered its log, in case it is more recent than the leader's.
     offers_history: bool,
     /// The learner's `currentEpoch` and last zxid, if they are ahead of the leader's during discovery.
     newer_history: Option<(i32, Zxid)>,
@@ -100,7 +100,7 @@ impl LearnerHandler {
         )
     }
 
-    /// Returns whether the learner's feed has started.
+    /// Returns whether the leader has started to send transactions to this learner, as part of a sync or after it.
     fn is_fed(&self) -> bool {
         self.is_in_broadcast() || matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: true, .. })
     }
@@ -316,8 +316,8 @@ impl Leader {
     fn remove_learner(&mut self, link: LinkId) -> Option<LearnerHandler> {
         let learner = self.learners.remove(&link)?;
         if matches!(learner.stage, LearnerHandlerStage::CatchingUp { begun: false, .. }) {
-            // The learner gave up while the on-disk log was being searched, and would time out again. Use a snapshot
-            // next time.
+            // The connection ended while the on-disk log was being searched for this learner, and the next search could
+            // time out too. Use a snapshot next time.
             self.needs_snapshot.insert(learner.id);
         }
         Some(learner)

@@ -1,4 +1,4 @@
-//! Confirms leadership before a `sync` or a probe is answered, like `ReadIndexQueue` in Raft. No clock is involved.
+//! Confirms leadership before a `sync` or a lag probe is answered, like the read index in Raft. No clock is involved.
 //!
 //! A request is confirmed once a quorum has responded to something that the leader sent after the request arrived: a
 //! PING or a proposal. A member responds only while it is in this epoch, so no later leader had been established when
@@ -18,9 +18,9 @@ use crate::zab::{LinkId, ServerId, ZabOutput};
 /// A request that needs confirmation. The link is `None` for a request of the leader itself.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::zab) enum ReadIndexRequest {
-    /// Answered after the commits of all earlier proposals.
+    /// A `sync`. It is answered once all proposals made before it arrived are committed.
     Sync(Option<LinkId>),
-    /// Answered after the commits so far.
+    /// A lag probe. It is answered after the commits sent so far, and does not wait for outstanding proposals.
     Probe(Option<LinkId>),
 }
 
@@ -51,7 +51,7 @@ impl ReadIndexQueue {
 
 #[derive(Debug)]
 struct SentPing {
-    /// The newest request that the reply confirms.
+    /// The number of the newest `sync` or probe when the PING was sent. The reply confirms all requests up to it.
     read_number: u64,
     /// The last commit that was sent before the PING.
     last_commit: Zxid,
@@ -62,7 +62,8 @@ struct SentPing {
 pub(super) struct LearnerPings {
     /// The PINGs sent after UPTODATE, oldest first.
     unanswered: VecDeque<SentPing>,
-    /// Whether the learner has acknowledged UPTODATE. Earlier replies answer earlier PINGs, which ZooKeeper ignores.
+    /// Whether the learner's PING replies are matched with `unanswered`, which starts when it acknowledges UPTODATE.
+    /// Replies before that belong to PINGs sent during the sync, which a ZooKeeper learner does not answer.
     pub(super) is_counted: bool,
     /// Whether the learner sends probes, and so stops serving by itself when it lags. ZooKeeper does not.
     pub(super) has_probed: bool,
@@ -71,8 +72,9 @@ pub(super) struct LearnerPings {
 }
 
 impl LearnerPings {
-    /// Samples the last commit. Returns whether the learner lacks a commit that is at least `limit_ms` old, and may not
-    /// notice that by itself.
+    /// Records `committed` as the leader's last commit at `now_ms`. Returns whether the learner has not confirmed
+    /// receiving a commit that is at least `limit_ms` old. Always false for a learner that monitors its own lag with
+    /// probes, or that has not acknowledged UPTODATE.
     pub(super) fn sample_lag(&mut self, committed: Zxid, now_ms: u64, limit_ms: u64) -> bool {
         if self.has_probed || !self.is_counted {
             return false;

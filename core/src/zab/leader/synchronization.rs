@@ -23,7 +23,8 @@ impl Leader {
         self.try_establish(core, now_ms);
     }
 
-    /// Starts syncing one learner. Outstanding and new proposals are sent after the history.
+    /// Starts syncing a learner that has acknowledged the epoch. Outstanding and new proposals are sent after the
+    /// history. If the sync cannot start now, the learner is either disconnected or left for `resume_waiting`.
     pub(super) fn synchronize(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
         let Some(LearnerHandler {
             id, observer, stage: LearnerHandlerStage::EpochAcked { last }, members_version, ..
@@ -96,8 +97,8 @@ impl Leader {
             || self.links_where(|handler| handler.is_syncing(by_snapshot)).len() < limit
     }
 
-    /// Syncs the learners that have accepted the epoch but had to wait, either for the synchronization phase or for
-    /// the commit of outstanding proposals in their logs.
+    /// Syncs the learners that have accepted the epoch but had to wait: for the synchronization phase, for the commit
+    /// of outstanding proposals in their logs, or for the end of a dispute about the leader's tree.
     pub(super) fn resume_waiting(&mut self, core: &mut PeerCore, now_ms: u64) {
         for link in self.links_where(|handler| matches!(handler.stage, LearnerHandlerStage::EpochAcked { .. })) {
             self.synchronize(core, now_ms, link);

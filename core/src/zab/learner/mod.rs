@@ -14,8 +14,8 @@ use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, TreeDigestMessage, ZabPacket};
 
-/// The initial and maximum delay before reconnecting to the leader, in milliseconds. The delay doubles after each
-/// attempt.
+/// The initial delay before reconnecting to the leader, in milliseconds. It doubles after each attempt, up to
+/// `MAX_RECONNECT_DELAY_MS`.
 const MIN_RECONNECT_DELAY_MS: u64 = 5;
 const MAX_RECONNECT_DELAY_MS: u64 = 100;
 /// The number of connection attempts, spanning about half a second. A ZooKeeper leader starts listening 200 ms after
@@ -79,7 +79,8 @@ pub(super) struct Learner {
     link: Option<LinkId>,
     stage: LearnerStage,
     connect_attempts: u32,
-    /// Whether to reconnect until the winner's turn is over. Giving up earlier would start a round that ends the turn.
+    /// Whether the leader won a fallback election, in which case this learner keeps reconnecting until the join
+    /// timeout. Giving up earlier would start a new election round, which would end that leader's turn.
     waits_for_turn: bool,
     serving: bool,
     /// The leader's epoch, once accepted.
@@ -102,9 +103,9 @@ pub(super) struct Learner {
     pub(super) designated: Option<ServerId>,
     /// Whether the leader has agreed to exchange DIGEST packets.
     pub(super) compares_digests: bool,
-    /// Whether both the leader and this member can protect sessions.
+    /// Whether both the leader and this member use unguessable session passwords.
     pub(super) protects_sessions: bool,
-    /// Whether the leader's last answer to a probe said that all connected members are Menagerie servers.
+    /// Whether the leader's last reply to a lag probe said that all connected members are Menagerie servers.
     pub(super) has_only_menagerie_members: bool,
     transfer: LearnerToLeaderSync,
 }
@@ -173,7 +174,8 @@ impl Learner {
         !self.wants_snapshot && matches!(self.stage, LearnerStage::Connecting { .. } | LearnerStage::Registered)
     }
 
-    /// Handles the start of a later election round on server `from`.
+    /// Ends the role if `from`, which has started a later election round, is the elected server and has not proposed an
+    /// epoch yet.
     pub(super) fn on_later_round(&self, from: ServerId) -> Result<(), RoleExitReason> {
         if from == self.leader && self.awaits_leader_info() { Err(RoleExitReason::LeaderGaveUp) } else { Ok(()) }
     }
@@ -382,7 +384,8 @@ impl Learner {
         }
     }
 
-    /// Asks the leader to revalidate a session that cannot exist. Any leader queues the reply behind its commits.
+    /// Sends a lag probe: a REVALIDATE for a session that cannot exist. Both Menagerie and ZooKeeper leaders queue the
+    /// reply behind their earlier commits, so its arrival shows that this learner has received them.
     pub(super) fn probe(&self, core: &mut PeerCore) {
         self.revalidate(core, PROBE_SESSION, 0);
     }

@@ -109,7 +109,8 @@ impl Learner {
         }
     }
 
-    /// Refuses the snapshot being received, unless this member's own state is not trustworthy.
+    /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
+    /// history accepts the snapshot anyway.
     pub(in super::super) fn snapshot_conflicts(&self, core: &PeerCore, link: LinkId) -> Result<(), RoleExitReason> {
         if self.link == Some(link) && core.epochs.has_history() {
             Err(RoleExitReason::ConflictingSnapshot)
@@ -201,7 +202,7 @@ impl Learner {
     }
 
     fn on_new_leader(&mut self, core: &mut PeerCore, zxid: Zxid, config: Option<Bytes>) -> Result<(), RoleExitReason> {
-        // A donor sends its own `currentEpoch`.
+        // A member whose history is being copied sends its own `currentEpoch`, which may be below the accepted epoch.
         let is_copying = self.is_copying();
         let oldest = if is_copying { core.epochs.current() } else { self.epoch };
         if zxid.counter() != 0 || !(oldest..=self.epoch).contains(&zxid.epoch()) {

@@ -154,7 +154,8 @@ impl MembershipState {
         true
     }
 
-    /// Handles a commit up to `through`. Returns the configuration that this activates, if any.
+    /// Activates the pending configuration if it was proposed at or before `through`, the last commit. Returns the
+    /// active configuration if it is committed and has not been returned before.
     pub(super) fn activate(&mut self, through: Zxid) -> Option<&EnsembleConfig> {
         if let Some(next) = self.next.take_if(|next| next.version <= through.0) {
             self.current = next;
