@@ -18,13 +18,13 @@ const MAX_WRITE_BYTES: usize = 256 << 10;
 const OP_OVERHEAD_BYTES: usize = 48;
 /// How long a lowered byte limit applies. The connection losses that lowered it may have had another cause.
 const LOWERED_LIMIT_TIMEOUT: Duration = Duration::from_mins(1);
-/// A server closes the connection on a request above its `jute.maxbuffer`, and reports no error. A request counts as
-/// too large after this many consecutive connection losses.
+/// The number of consecutive connection losses after which a request with one item counts as too large. A server
+/// reports no error for a request above its `jute.maxbuffer`, so the losses are the only evidence.
 const MAX_LOSSES: u32 = 3;
 /// The request size that every server is assumed to accept.
 const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 
-/// The maximum number of znodes in one read, which also bounds the reply if their sizes come as a surprise.
+/// The maximum number of znodes in one read. It also limits the reply's size if the znodes are larger than expected.
 pub(super) const MAX_READ_ITEMS: usize = 64;
 /// The reply size to aim for, given the size of the znodes in the previous reply.
 const TARGET_REPLY_BYTES: usize = 2 << 20;
@@ -65,11 +65,11 @@ fn size_of_ops(ops: &[BatchOp]) -> usize {
     ops.iter().map(BatchOp::size).sum()
 }
 
-/// The result of one multi. Except for `Committed` and `Unknown`, nothing was applied.
+/// The result of one multi. Unless it is `Committed` or `Unknown`, nothing was applied.
 #[derive(Debug)]
 pub(super) enum BatchOutcome {
     Committed(Vec<MultiOutcome>),
-    /// The server rejected operation `op` of the prefix.
+    /// The server rejected operation `op` of the prefix, the operations that precede the items.
     PrefixRejected {
         op: usize,
         error: Error,
@@ -98,9 +98,9 @@ pub(super) struct BatchWriter {
     /// A byte limit below [`MAX_WRITE_BYTES`], and the time at which it was set.
     lowered: Option<(usize, Instant)>,
     largest_accepted: usize,
-    /// The number of consecutive requests whose connection was lost.
+    /// The number of requests larger than `largest_accepted` whose reply was lost since the last definite outcome.
     losses: u32,
-    /// The size of the last item that was lost in a request of its own, and the number of times in a row.
+    /// The size of the last item that was sent alone and got no reply, and how many times in a row that happened.
     lost_alone: (usize, u32),
 }
 
@@ -133,7 +133,8 @@ impl BatchWriter {
     /// before it sends them again.
     ///
     /// # Errors
-    /// Fails if `client` has ended, or if the server rejects a multi without items as a whole. Nothing was applied.
+    /// Fails if `client` has ended, or if `items` is empty and the request fails without naming an operation. In both
+    /// cases nothing was applied.
     pub(super) async fn commit(
         &mut self,
         client: &Client,

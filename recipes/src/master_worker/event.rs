@@ -24,7 +24,7 @@ pub enum MasterEvent {
     },
     /// This process is no longer the active master. Unless it is shutting down, it rejoins the election.
     Deposed,
-    /// A worker registered.
+    /// A worker registered. A new master also emits this for each worker that is already registered.
     WorkerJoined {
         /// The worker's name.
         worker: String,

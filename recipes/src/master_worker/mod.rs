@@ -50,7 +50,7 @@
 //! process, so the master tells them apart:
 //!
 //! - If the worker had several tasks, each becomes a *suspect*. The death is not a failure. Suspects fill at most half
-//!   of another worker's slots.
+//!   of another worker's slots, rounded up.
 //! - After a second death, or before its last permitted attempt, a suspect is *isolated*: it runs alone on a worker.
 //!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
 //!   seconds, the task runs beside the tasks that remain there.
@@ -148,7 +148,8 @@
 //! deletes the receipts of dead submitters after its [`result_ttl`](Master::result_ttl).
 //!
 //! The master follows `/tasks`, `/workers` and `/assign` with recursive watches, and needs permission to read them. It
-//! lists them only after an election or missed events, and then reads only the tasks that are assigned or new to it.
+//! lists them after an election, missed events, a lost reply or the deletion of one of them. It then reads only the
+//! tasks that are assigned or new to it.
 
 mod batch;
 mod event;

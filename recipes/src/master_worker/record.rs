@@ -53,7 +53,7 @@ pub(super) struct TaskHistory {
     pub(super) deaths: u32,
     /// Whether the next attempt must run alone on its worker.
     pub(super) isolate: bool,
-    /// The worker of the last failed attempt.
+    /// The worker of the last attempt that failed or whose worker died.
     pub(super) worker: Option<String>,
     pub(super) error: Option<String>,
 }
@@ -293,7 +293,7 @@ fn escape_value(text: &str) -> String {
     escape(text, |c| !c.is_control() && !"%+".contains(c))
 }
 
-/// Writes a space as `+`, and each byte of any other character that is not plain as `%` and two hex digits.
+/// Writes a space as `+`, and each byte of any other character that `is_plain` rejects as `%` and two hex digits.
 fn escape(text: &str, is_plain: impl Fn(char) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -18,7 +18,8 @@ use crate::execution::error::HandlerError;
 /// A task is isolated after it was assigned to this many workers that died.
 const MAX_SHARED_DEATHS: u32 = 2;
 
-/// Further deaths count as failures even if they are shared, because an isolated task may never get an idle worker.
+/// The number of shared worker deaths (the worker also had other tasks) that use no attempt of a task. Further ones
+/// count as failures, because an isolated task may never get an idle worker.
 ///
 /// One poison task cannot cause this many for another task: both are isolated after [`MAX_SHARED_DEATHS`], and two
 /// isolated tasks never share a worker.
@@ -26,7 +27,8 @@ const MAX_UNCOUNTED_DEATHS: u32 = 2 * MAX_SHARED_DEATHS;
 
 /// Returns `true` if the task with this `Stat` has a status or had one.
 ///
-/// A task has no other children. One whose status is gone is being collected in the shell, and must not run again.
+/// The status is a task's only child, so any change of `cversion` implies one. A task whose status is gone is being
+/// deleted by hand, and must not run again.
 pub(super) fn is_finished(task: &Stat) -> bool {
     task.cversion != 0
 }
@@ -101,8 +103,8 @@ impl TaskAssignment {
         let mut transition = self
             .end(paths, if is_exhausted { TaskAssignmentOutcome::DeadLetter } else { TaskAssignmentOutcome::Retry });
         if !was_alone {
-            // The inbox may be emptied in several multis, or by several masters. Its `mzxid` shows that the last
-            // remaining assignment was not alone either.
+            // Emptying the inbox may take several multis or several masters. Write the inbox znode, so that its `mzxid`
+            // tells a later reader that the last remaining assignment was not the worker's only one.
             transition.ops.push(BatchOp::Set(inbox, Bytes::new(), Version::Any));
         }
         transition
@@ -144,7 +146,7 @@ impl TaskAssignment {
 }
 
 impl TaskAssignmentEnd {
-    /// Removes the assignment of a task that is finished or deleted.
+    /// Returns the transition that only deletes the assignment, for a task that is finished or deleted.
     pub(super) fn unassign(paths: &ClusterPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
         TaskAssignment { worker, task, version: 0, record: TaskRecord::default() }
@@ -168,7 +170,8 @@ impl TaskAssignmentEnd {
         !matches!(self.ending, TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign)
     }
 
-    /// Replaces a transition that is too large for a request with a smaller one.
+    /// Replaces a transition that is too large for a request with a smaller one. A success, a retry or a dead letter
+    /// becomes a final failure, and a hand-back only deletes the assignment. `limit` goes into the error message.
     pub(super) fn shrink(&mut self, paths: &ClusterPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
         *self = match &self.ending {

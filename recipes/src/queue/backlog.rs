@@ -82,7 +82,8 @@ struct BacklogState {
     claimed: BTreeSet<String>,
     /// The items that are too large to be claimed.
     oversized: BTreeSet<String>,
-    /// The items that seemed free but could not be claimed, until the view has been checked for the cause.
+    /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
+    /// explains the failure.
     missed: BTreeSet<String>,
     /// The number of remaining takes for which contention is assumed.
     contended_takes: usize,
@@ -116,7 +117,7 @@ impl ReservedItem {
         self.backlog.state().contended_takes = CONTENDED_TAKES;
     }
 
-    /// Records that the item could not be claimed, for any reason.
+    /// Records that the item seemed free but was not delivered, so that the next pick checks it for an unseen lock.
     pub(super) fn record_miss(&self) {
         self.backlog.state().missed.insert(self.name.clone());
     }

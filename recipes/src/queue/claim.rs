@@ -14,14 +14,14 @@ use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
 
-/// The version of a lock znode right after this crate has claimed an item.
+/// The version of a lock znode right after this crate has claimed an item without prefetching.
 ///
 /// The claiming multi writes the lock once after creating it. Other libraries do not, so a version check distinguishes
 /// this crate's locks from theirs.
 pub(super) const LOCK_VERSION: i32 = 1;
 
-/// The version of a lock znode whose item is prefetched. It differs from [`LOCK_VERSION`] because the item's version
-/// has not changed yet, and so cannot make the late acknowledgement of an earlier delivery fail.
+/// The version of a lock znode whose item is prefetched. A prefetch leaves the item's version unchanged, so the lock's
+/// version must differ from [`LOCK_VERSION`] to make a late acknowledgement of the previous delivery fail.
 pub(super) const PREFETCHED_LOCK_VERSION: i32 = 2;
 
 /// An item that this consumer has locked.
@@ -39,9 +39,9 @@ pub(super) struct ClaimedItem {
 enum ClaimOutcome {
     /// The claim succeeded. Holds the czxid of the lock znode.
     Won(Zxid),
-    /// Another consumer has locked the item, or the item was deleted.
+    /// Another consumer has locked the item, or the item was modified or deleted since it was read.
     Lost,
-    /// The outcome is unknown, for example because the reply was lost.
+    /// The claim must be checked and retried, for example after a lost reply or a missing locks directory.
     Unknown,
 }
 
@@ -57,7 +57,8 @@ pub(super) struct ItemClaimAttempt<'a> {
 }
 
 impl ItemClaimAttempt<'_> {
-    /// Claims the item, or returns `None` if another consumer got it first. Dropping the future leaves the item free.
+    /// Claims the item. Returns `None` if it is locked, or has changed since it was read. Dropping the future leaves
+    /// the item free.
     pub(super) async fn acquire(self) -> Result<Option<ClaimedItem>, Error> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();

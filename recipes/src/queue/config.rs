@@ -53,14 +53,14 @@ impl QueueConfig {
         }
     }
 
-    /// Returns the configured client, or else the ambient one. It may be unbound.
+    /// Returns the configured client, or else the ambient one. The handle is not necessarily bound to a session.
     pub(super) async fn client(&self) -> Result<Client, Error> {
         ambient::select(self.client.clone(), &self.root).await
     }
 
     /// Returns the Unix time in milliseconds by the queue's clock.
     ///
-    /// A reading of the server's clock lags by at most one round trip and is never ahead.
+    /// Apart from clock drift, a reading of the server's clock is never ahead and lags by at most one round trip.
     pub(super) async fn now_ms(&self, client: &Client) -> Result<u64, Error> {
         if let Some(now_ms) = self.clock.now_ms() {
             return Ok(now_ms);
@@ -192,7 +192,7 @@ pub(super) enum QueueClock {
     /// The local system clock.
     #[default]
     Local,
-    /// The leader's clock, which is the same for all processes. Clones of a queue share one reading.
+    /// The clock of the ensemble's leader, which is the same for all processes. Clones of a queue share one reading.
     Server(ServerClock),
 }
 

@@ -25,10 +25,11 @@ use crate::execution::error::HandlerError;
 use crate::execution::retry_policy::RetryPolicy;
 use crate::guard::fence::FencingToken;
 
-/// The maximum number of failed items that a consumer holds during their backoff, in a layout without delays.
+/// The number of items that a consumer may hold beyond its concurrency. In a layout without delays, a failed item stays
+/// locked during its backoff.
 const MAX_ITEMS_IN_BACKOFF: usize = 256;
 
-/// How long the last delivery of an item waits for the other handlers to finish.
+/// How long a consumer waits for its other handlers to finish, so that an item's last allowed delivery can run alone.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 type ItemHandler<T> = Arc<dyn Fn(T, ItemContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
@@ -121,7 +122,7 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
     /// one second and five minutes. Each delay is chosen at random between half of the backoff and all of it.
     ///
     /// If the queue's [layout](super::QueueLayout) does not support delays, the consumer holds the item during the
-    /// backoff. It takes no new items while it holds 256 of them.
+    /// backoff. It takes no new items while it holds 256 more than its concurrency.
     pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
         (self.retry.backoff, self.retry.max_backoff) = (first, max);
         self
@@ -321,7 +322,8 @@ fn ignore_loss(settled: Result<(), Error>) -> Result<(), Error> {
             debug!(%error, "queue item may be delivered again");
             Ok(())
         }
-        // The item is delivered again, and then moved without the error message, or skipped.
+        // The item is released. A later take delivers it again, moves it to the dead letters without the error message,
+        // or skips it as too large.
         Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
             warn!(%error, "queue item too large to requeue or to move to the dead letters; releasing it");
             Ok(())

@@ -26,7 +26,8 @@ use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeadLetterReason {
-    /// A consumer rejected the item with [`Delivery::reject`](super::Delivery::reject).
+    /// A consumer rejected the item with [`Delivery::reject`](super::Delivery::reject), or its `consume` handler failed
+    /// permanently or on the last allowed delivery.
     #[error("rejected: {0}")]
     Rejected(
         /// The consumer's reason, truncated to 1024 bytes.
@@ -190,7 +191,8 @@ pub(super) async fn move_to_dead_letters(
         };
         match error.multi_failure() {
             Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.locks(), error).await?,
-            // If an attempt with a lost reply created this znode, the retry fails on deleting the item.
+            // The dead letters directory is missing, or the name is taken. If an attempt with a lost reply took it, the
+            // item is gone, so the retry fails and creates no duplicate.
             Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
             Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
             _ if error.is_retryable() => backoff.pause().await,

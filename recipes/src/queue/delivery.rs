@@ -17,13 +17,14 @@ use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
 use crate::session::outage::OutageLimit;
 
-/// The number of operations at the start of the multi that delete the lock and the item.
+/// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
 const DELETE_OPS: usize = 2;
 
 /// The maximum delivery count that [`Delivery::nack_after`] preserves. Its multi needs one write per delivery.
 const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 
-/// An item that this consumer has taken. No other consumer gets the item while the delivery is held.
+/// An item that this consumer has taken. While the delivery is held, no other consumer that uses the queue's locks gets
+/// the item.
 ///
 /// Dropping the delivery returns the item to the queue in the background.
 ///
@@ -53,7 +54,7 @@ pub struct Delivery<T> {
     version: i32,
     /// The version that this consumer has given the lock.
     lock_version: i32,
-    /// See [`ClaimedItem::prefetched_by`].
+    /// The lock's data while the item is prefetched and not yet counted. See [`ClaimedItem::prefetched_by`].
     prefetched_by: Option<Bytes>,
     first: T,
     rest: Vec<T>,
@@ -66,7 +67,8 @@ impl<T> Delivery<T> {
         Delivery { held, config, item, data, version, lock_version: LOCK_VERSION, prefetched_by, first, rest }
     }
 
-    /// Records the delivery of a prefetched item on the server. Returns `false` if the item is no longer held.
+    /// Records the delivery of a prefetched item on the server. Returns `false` if the item is no longer held or is too
+    /// large to rewrite. Does nothing if the item was not prefetched.
     ///
     /// This must complete before the application gets the item, or an item that crashes its consumer would never reach
     /// the delivery limit.
@@ -84,7 +86,7 @@ impl<T> Delivery<T> {
                 // An earlier attempt wrote the lock. `regain` checks that it is still this consumer's.
                 Some((0, ErrorCode::BadVersion)) if may_have_applied => break,
                 Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)) => return Ok(false),
-                // The item is too large. The next direct claim reports that.
+                // The item is too large to rewrite. The next claim without prefetching logs that and skips the item.
                 _ if error.code() == Some(ErrorCode::BadArguments) => return Ok(false),
                 _ if error.is_retryable() => may_have_applied |= error.may_have_applied(),
                 _ => return Err(error.into()),
@@ -104,7 +106,7 @@ impl<T> Delivery<T> {
         (Delivery { held, config, item, data, version, lock_version, prefetched_by, first: (), rest: Vec::new() }, rest)
     }
 
-    /// Returns the item's payload.
+    /// Returns the item's payload, or the first one if it has several.
     pub fn payload(&self) -> &T {
         &self.first
     }

@@ -101,8 +101,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Limits the queue to `limit` items.
     ///
     /// When the queue is full, a put fails with [`Error::Full`] if `fail_when_full` is `true`, and otherwise waits for
-    /// space. The limit applies jointly to all producers that set it. Other producers are not limited. Every child of
-    /// the items directory counts towards it. Puts through one client wait in order.
+    /// space. A put of more than `limit` items always fails. The limit applies jointly to all producers that set it.
+    /// Other producers and `put_back` are not limited. Every child of the items directory counts towards it. Puts
+    /// through one client wait in order.
     #[must_use]
     pub fn bounded(mut self, limit: usize, fail_when_full: bool) -> Self {
         self.config_mut().limit = Some(limit);
@@ -110,7 +111,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self
     }
 
-    /// Moves an item to the dead letters after `count` deliveries without an acknowledgement.
+    /// Moves an item to the dead letters after `count` deliveries without an acknowledgement. By default there is no
+    /// limit, except that `consume` uses 3.
     #[must_use]
     pub fn max_deliveries(mut self, count: u32) -> Self {
         self.config_mut().max_deliveries = Some(count);
@@ -197,7 +199,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     /// - [`Error::Payload`] if the item cannot be encoded.
-    /// - [`Error::Full`] if the queue is bounded and has no space.
+    /// - [`Error::Full`] if the queue is bounded, and either it has no space and `fail_when_full` is set, or the put
+    ///   has more items than the limit.
     /// - [`Error::Invalid`] if the layout does not support one of the options.
     pub fn put(&self, item: &T) -> QueuePutBuilder {
         self.put_all(std::slice::from_ref(item))
@@ -224,7 +227,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// # Errors
     /// - [`Error::Client`] if the server rejects a request.
-    /// - [`Error::ForeignNames`] if the queue contains items of a different [`QueueLayout`].
+    /// - [`Error::ForeignNames`] if the queue contains items of a different [`QueueLayout`]. The `Native` and `Kazoo`
+    ///   layouts check this only when they create their items directory.
     pub async fn take(&self) -> Result<Delivery<T>, Error> {
         self.consumer.take().await
     }
@@ -275,9 +279,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// deliveries (3 if not set), it goes to the [dead letters](Queue::dead_letters) with the last error. The handler's
     /// future is dropped if the delivery is [lost](Queue::loss_policy).
     ///
-    /// A crash counts as a delivery of every item that was running. So that one bad item does not take others with it,
-    /// an item that has been delivered before runs alone on its last delivery. It waits up to 30 seconds for the other
-    /// handlers of this consumer.
+    /// A crash counts as a delivery of every item that was running. So that an item that crashes its consumer does not
+    /// send other items to the dead letters, an item that has been delivered before runs alone on its last delivery. It
+    /// waits up to 30 seconds for the other handlers of this consumer.
     ///
     /// The closure is cloned for each call, so it can capture state with `async move` if that state is `Clone`. It is
     /// called once for each payload of a [batch](Delivery::payloads).

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The bounds of the time between two listings, which doubles while nothing changes.
+/// The first delay between two listings of the locks. It doubles up to `MAX_RECHECK_DELAY` while nothing changes.
 const MIN_RECHECK_DELAY: Duration = Duration::from_millis(250);
 const MAX_RECHECK_DELAY: Duration = Duration::from_secs(4);
 
@@ -18,7 +18,7 @@ pub(super) struct UnwatchableItemLocks {
     names: BTreeSet<String>,
     /// The time of the next listing, or `None` if it has not been scheduled.
     recheck_at: Option<Instant>,
-    /// The last delay.
+    /// The delay before the most recently scheduled listing, or zero after the set of locks has changed.
     delay: Duration,
 }
 
@@ -28,12 +28,13 @@ impl UnwatchableItemLocks {
         self.names.insert(name);
     }
 
-    /// Records that an event has arrived for a lock.
+    /// Stops polling for a lock, because a watch event has arrived for it.
     pub(super) fn remove(&mut self, name: &str) {
         self.names.remove(name);
     }
 
-    /// Records a listing of the locks. `was_known` says whether a lock was known before it.
+    /// Records a listing of the locks. A listed lock is polled if it already was, or if `was_known` returns `false` for
+    /// it, which means that no event announced it.
     pub(super) fn update(&mut self, listed: &[String], was_known: impl Fn(&str) -> bool) {
         let is_hidden = |name: &&String| self.names.contains(*name) || !was_known(name);
         let names: BTreeSet<String> = listed.iter().filter(is_hidden).cloned().collect();

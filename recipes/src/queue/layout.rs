@@ -26,8 +26,8 @@ pub enum QueueLayout {
     /// Apache Curator's `DistributedQueue`: `<queue>/queue-<sequence>`.
     ///
     /// Locks are in `<queue>-locks` unless [`Queue::locks`](super::Queue::locks) sets another path. In all Curator
-    /// layouts and in the `Kazoo` layout, the items and locks directories are persistent, because these libraries
-    /// create them once and then assume that they exist.
+    /// layouts and in the `Kazoo` layout, the items and locks directories are persistent by default, because these
+    /// libraries create them once and then assume that they exist.
     #[default]
     Curator,
     /// Apache Curator's `DistributedPriorityQueue`: `queue-<sign><8 hex digits><sequence>`.
@@ -48,8 +48,8 @@ pub enum QueueLayout {
     Kazoo,
     /// Kazoo's `Queue`: `<queue>/entry-<3 digits of priority>-<sequence>`.
     ///
-    /// Supports the same priorities as the `Kazoo` layout. Kazoo's consumers of this queue do not use locks, so the
-    /// caveat of the `ZooKeeper` layout applies.
+    /// Supports priorities from 0 to 999. The default is 100. Kazoo's consumers of this queue do not use locks, so they
+    /// can take an item that a consumer of this crate is processing, whose acknowledgement then fails.
     KazooPlain,
     /// ZooKeeper's own queue recipe and Curator's `SimpleDistributedQueue`: `<queue>/qn-<sequence>`.
     ///
@@ -189,7 +189,7 @@ impl QueueLayout {
     /// Returns the item name `name` with its due time replaced by `due_ms`.
     ///
     /// # Errors
-    /// Returns [`Error::Invalid`] if this layout does not support delays.
+    /// Returns [`Error::Invalid`] if this layout does not support delays, or if `name` is not an item.
     pub(super) fn postpone(self, name: &str, due_ms: u64) -> Result<String, Error> {
         let item = self.parse(name).ok_or_else(|| Error::Invalid(format!("{name} is not a queue item")))?;
         let priority = item.attributes.priority.filter(|_| self == QueueLayout::Native);

@@ -36,14 +36,14 @@
 //! # Znode layout
 //!
 //! [`QueueLayout`] selects the naming scheme. The default is compatible with Apache Curator's `DistributedQueue`: items
-//! are `<queue>/queue-<sequence>` and use Curator's payload framing. Using a queue that contains items of a different
-//! layout is an error.
+//! are `<queue>/queue-<sequence>` and use Curator's payload framing. A take fails if it finds items of a different
+//! layout.
 //!
 //! A consumer claims an item by creating the ephemeral znode `<locks>/<item>`. It also rewrites the item's data
 //! unchanged, so the item's version counts its deliveries.
 //!
-//! The items directory is persistent, and so is the locks directory if other libraries use it. Directories that only
-//! this crate uses are container znodes.
+//! By default the items directory is persistent, and so is the locks directory if other libraries use it. Directories
+//! that only this crate uses are container znodes.
 //!
 //! # Test coverage
 //!

@@ -75,8 +75,8 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
         Ok(None)
     }
 
-    /// Starts claims up to the prefetch limit. If too few items are available, returns the time until the next delayed
-    /// item is due.
+    /// Starts claims up to the prefetch limit. If too few items are available, returns the time until a delayed item is
+    /// due or the locks must be listed again, if either is pending.
     async fn fill(&mut self, client: &Client, backlog: &Arc<BacklogCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {

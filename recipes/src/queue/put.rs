@@ -77,13 +77,15 @@ impl QueuePutBuilder {
 
     /// Sets an ID for use with [`Queue::remove`](super::Queue::remove).
     ///
-    /// The ID does not have to be unique. The layout must support IDs.
+    /// The ID does not have to be unique. The layout must support IDs. The `Native` layout rejects an ID that contains
+    /// `/` or `|`.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.attributes.id = Some(id.into());
         self
     }
 
-    /// Makes the put fail with [`Error::Timeout`] after `timeout`, including any time spent waiting for space.
+    /// Makes the put fail with [`Error::Timeout`] after `timeout`, including any time spent waiting for space. After a
+    /// timeout, the items may or may not have been added.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -106,7 +108,8 @@ impl QueuePutBuilder {
     }
 }
 
-/// Commits the bounded puts of one session one at a time. Concurrent ones would all but one fail their version check.
+/// Commits the bounded puts of one session one at a time. If they ran concurrently, all but one would fail the check of
+/// the directory's version.
 async fn put_in_order(client: Client, callers: CombinerCallers<PreparedPut, ()>) -> Infallible {
     loop {
         let (id, put) = callers.oldest().await;
@@ -170,7 +173,7 @@ impl PreparedPut {
                         tail = series.tail().await?;
                     }
                 }
-                // The directory's sequence counter has overflowed.
+                // The directory's sequence counter has overflowed, so choose the numbers on the client.
                 Err(Error::Client(error)) if error.is_node_exists() => tail = series.tail().await?,
                 Err(Error::Client(error)) if error.is_no_node() => {
                     config.create_missing_dir(client, &directory, error.clone()).await?;

@@ -47,7 +47,7 @@ enum QueueScanOutcome<T> {
     Item(Box<Delivery<T>>),
     /// Some items appeared to be free, but none could be claimed.
     AllMissed,
-    /// No item is free. Holds the time until the next delayed item is due, if there is one.
+    /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
     Nothing(Option<Duration>),
 }
 
@@ -75,7 +75,7 @@ impl<T> QueueConsumer<T> {
         }
     }
 
-    /// Waits until the backlog changes, `due_in` elapses or `MAX_WAIT` elapses.
+    /// Waits until the backlog changes or `due_in` elapses. After `MAX_WAIT`, it discards the cached view and returns.
     pub(super) async fn wait(&self, backlog: &BacklogCache, changed: Pin<&mut Notified<'_>>, due_in: Option<Duration>) {
         let wait_time = due_in.map_or(MAX_WAIT, |due_in| due_in.min(MAX_WAIT));
         let change = tokio::time::timeout(wait_time, changed);

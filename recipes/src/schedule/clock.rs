@@ -14,7 +14,7 @@ use crate::common::server_clock::ServerClock;
 /// The longest sleep before the server's clock is read again, because that clock may be adjusted.
 const MAX_SLEEP: Duration = Duration::from_mins(1);
 
-/// The server's clock, or a test's.
+/// The source of the current time: the server's clock, or a manual clock that a test controls.
 pub(super) struct TickClock {
     server: ServerClock,
     manual: Option<watch::Receiver<Timestamp>>,
@@ -38,7 +38,7 @@ impl TickClock {
             .map_err(|error| Error::Invalid(format!("the server's clock is out of range: {error}")))
     }
 
-    /// Sleeps from `now` until `time`. May return early.
+    /// Sleeps from `now` until `time`, but for at most `MAX_SLEEP` on the server's clock.
     pub(super) async fn sleep(&self, now: Timestamp, time: Timestamp) {
         let Some(mut manual) = self.manual.clone() else {
             return tokio::time::sleep(elapsed(now, time).min(MAX_SLEEP)).await;

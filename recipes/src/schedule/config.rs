@@ -18,7 +18,8 @@ use crate::session::ambient::{self, on_client};
 
 const DEFAULT_HISTORY: usize = 20;
 
-/// The maximum number of records, which keeps the status well below the size limit of a znode.
+/// The maximum number of finished or missed records in the history, which keeps the status well below the size limit of
+/// a znode.
 const MAX_HISTORY: usize = 200;
 
 /// The policy for a tick that is due while an earlier run is active. Kubernetes calls this `concurrencyPolicy`.
@@ -42,8 +43,8 @@ pub enum Overlap {
 
 /// A cron schedule that several processes share. See the [module documentation](crate::schedule).
 ///
-/// All runners should use the same settings. If they differ, the leader's apply to every tick after the last one that
-/// was started or missed.
+/// All runners should use the same settings. If they differ, the leader's settings apply. A different expression or
+/// time zone takes effect when that leader takes over, and a tick that is overdue by then is recorded as missed.
 ///
 /// ```
 /// use menagerie_recipes::Schedule;
@@ -115,7 +116,8 @@ impl Schedule {
         self
     }
 
-    /// Sets this runner's name in the history, the shell and the console. The default is `pid-<process id>`.
+    /// Sets this runner's name in the history, the shell and the console. The default is `pid-<process id>`. A name is
+    /// truncated to 200 bytes.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = shorten(&id.into());
         self

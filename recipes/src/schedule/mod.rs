@@ -35,8 +35,9 @@
 //!
 //! # Failure handling
 //!
-//! A leader that loses its session stops its handlers and rejoins the queue. The next leader records these runs as
-//! [interrupted](TickOutcome::Interrupted). Writes are idempotent, and are retried after a lost reply.
+//! A leader that loses its session stops its handlers and rejoins the election. The next leader records these runs as
+//! [interrupted](TickOutcome::Interrupted), or restarts them if `retry_interrupted` is set. Writes are idempotent, and
+//! are retried after a lost reply.
 //!
 //! # Fencing
 //!

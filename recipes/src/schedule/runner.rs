@@ -33,7 +33,8 @@ const RECIPE: &str = "schedule";
 /// The maximum number of active runs under [`Overlap::Allow`].
 const MAX_ACTIVE_RUNS: usize = 100;
 
-/// How often a tick is started at most, so that a tick that crashes its process cannot block the schedule.
+/// The maximum number of starts of one tick under `retry_interrupted`, so that a tick that crashes its process cannot
+/// block the schedule.
 const MAX_ATTEMPTS: u32 = 3;
 
 /// The maximum number of missed ticks that are counted between two writes, so that the task yields after a long outage.
@@ -45,15 +46,15 @@ const MAX_CLOCK_SETBACK: Duration = Duration::from_mins(1);
 impl Schedule {
     /// Joins the runners, and calls `handler` for each tick while this process is the leader.
     ///
-    /// An error or a panic of the handler's future is recorded, and the schedule continues. So it does after a session
-    /// expiry. Handlers run in the calling task, so they must not block.
+    /// An error or a panic of the handler's future is recorded, and the schedule continues. It also continues after a
+    /// session expiry. Handlers run in the calling task, so they must not block.
     ///
     /// # Errors
     /// - [`Error::Malformed`] or [`Error::ForeignNames`] if the path is used for something else.
     /// - [`Error::Client`] if the client was closed or the server rejects a request.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the active runs and leaves the queue in the background.
+    /// Dropping the future cancels the active runs and leaves the election in the background.
     pub async fn run<F, W>(&self, handler: F) -> Result<Infallible, Error>
     where
         F: FnMut(Tick) -> W,
@@ -132,7 +133,8 @@ impl Schedule {
         Ok(entry.into_held(HoldOptions { loss_policy: self.loss_policy, ..HoldOptions::new(RECIPE) }))
     }
 
-    /// Records the ticks that can no longer start at `now`. If the next tick can start, returns the tick after it.
+    /// Records the ticks that can no longer start at `now`. If `status.next` is then due and can still start, returns
+    /// the tick that follows it.
     fn skip_missed(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Option<Timestamp>, Error> {
         for _ in 0..MAX_MISSED_PER_STEP {
             if status.next > now {
@@ -223,7 +225,8 @@ impl ScheduleLeaderTerm<'_> {
         W: Future<Output = Result<(), HandlerError>> + Send + 'a,
     {
         let schedule = self.schedule;
-        // No sync is needed: the server has shown that the previous leader's znode is gone, which follows its writes.
+        // No sync is needed. The server has shown that the previous leader's znode is gone, so it has also applied all
+        // of that leader's fenced writes.
         let stored = ScheduleStatus::read(self.held.client(), &schedule.path).await?;
         let now = self.now().await?;
         let mut status = stored.unwrap_or_else(|| ScheduleStatus::starting_at(now));
@@ -232,7 +235,7 @@ impl ScheduleLeaderTerm<'_> {
         let mut token = self.write(&status).await?;
         for scheduled in restarts {
             self.start(runs, handler, scheduled, token)?;
-            // Each run needs a token of its own.
+            // Write the status again, so that the next restarted run gets a higher fencing token.
             token = runs.during(self.write(&status)).await?;
         }
         loop {

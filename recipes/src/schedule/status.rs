@@ -59,7 +59,7 @@ pub struct TickRecord {
     pub outcome: TickOutcome,
     /// The id of the runner that started the run, or that found the ticks missed.
     pub runner: String,
-    /// How often the run was started.
+    /// The number of times that the run was started. It is 0 for missed ticks.
     pub attempts: u32,
     /// When the run was last started, or the ticks were first found missed.
     pub recorded: Timestamp,
@@ -87,7 +87,8 @@ pub enum TickOutcome {
     Succeeded,
     /// The handler returned an error, panicked or timed out.
     Failed,
-    /// The run was stopped for a later tick, under [`Overlap::Replace`](super::Overlap::Replace).
+    /// The run was stopped for a later tick, under [`Overlap::Replace`](super::Overlap::Replace). This is the outcome
+    /// even if the handler returns during its grace period.
     Replaced,
     /// The runner died or lost the leadership. The handler may have done none, some or all of its work.
     Interrupted,

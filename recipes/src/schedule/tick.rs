@@ -61,7 +61,8 @@ impl Tick {
         self.lost.clone()
     }
 
-    /// Returns the time until which the leader's session stays alive. See [`crate::HeldResource::valid_until`].
+    /// Returns the time until which the leader's session stays alive, or `None` once it has ended. See
+    /// [`crate::HeldResource::valid_until`].
     pub fn valid_until(&self) -> Option<Instant> {
         valid_until(&self.client)
     }

@@ -130,7 +130,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Sets how missing directories are handled. The default is [`ParentPolicy::Container`].
     ///
-    /// The directory of messages is persistent even then.
+    /// The `messages` directory is never a container, because recreating it would restart its sequence numbers.
     #[must_use]
     pub fn parents(mut self, parents: ParentPolicy) -> Self {
         self.parents = parents;
@@ -190,8 +190,9 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Subscribes to the topic, starting at `from`.
     ///
-    /// The subscription includes every message that is published after this method returns. With
-    /// [`StartPosition::Now`], it excludes every message that was published before the call.
+    /// The subscription includes every message that is published after this method returns, unless the retention policy
+    /// deletes it before it is read. With [`StartPosition::Now`], it excludes every message that was published before
+    /// the call.
     ///
     /// # Errors
     /// Returns [`Error::Client`] if the server does not allow listing the messages.
@@ -243,8 +244,9 @@ fn created_number(outcome: &MultiOutcome) -> Option<SequenceNumber> {
 /// Deletes all but the newest `count` messages, after the message `newest` was published. Other publishers may be
 /// trimming concurrently.
 ///
-/// The names of the expired messages follow from `newest`. Every `count`th publish lists the directory instead, which
-/// finds the messages that an interrupted publisher left behind.
+/// The names of the expired messages are usually computed from `newest`. The directory is listed instead if `newest` is
+/// unknown or many messages have expired. Every `count`th publish also lists it, to find the messages that an
+/// interrupted publisher left behind.
 async fn trim(
     client: &Client,
     messages: &str,

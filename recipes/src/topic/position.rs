@@ -22,8 +22,8 @@ pub(super) struct TopicPosition {
     epoch: i64,
     /// The lowest sequence number that may be delivered next.
     pub(super) next: SequenceNumber,
-    /// The highest synthetic number that directly follows this position. After the server's counter has overflowed,
-    /// each message's number is derived from the zxid of the message before it.
+    /// The highest synthetic number that the next message can have if none was skipped. After the server's counter has
+    /// overflowed, each message gets a synthetic number, derived from the zxid of the message before it.
     successor: SequenceNumber,
     pub(super) gap: SkippedTopicMessages,
 }
@@ -40,7 +40,8 @@ impl TopicPosition {
             StartPosition::Token(token) => (token.epoch, token.sequence + 1),
         };
         let successor = match from {
-            // The message may have had successors that are gone too, unless it is the last one from the counter.
+            // The token's message is deleted, so its zxid and its successor's synthetic number are unknown. Expect the
+            // directory's first synthetic number, so that any higher one is reported as a possible gap.
             StartPosition::Token(token) if !listed.contains_key(&token.sequence) => synthetic_number(Zxid(epoch), 0),
             _ => after(next).unwrap_or_else(|| synthetic_number(directory.mzxid, 0)),
         };

@@ -115,7 +115,8 @@ pub(super) struct TopicReader<T> {
     listed: BTreeMap<SequenceNumber, String>,
     /// The lowest sequence number that has not been requested.
     next_read: SequenceNumber,
-    /// The directory's pzxid at the last listing. A message up to this czxid is in the directory that was listed.
+    /// The higher of the directory's pzxid and mzxid at the last listing. A message with a czxid up to this one belongs
+    /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
     pending_reads: VecDeque<PendingMessageRead>,
     is_finished: bool,
@@ -189,7 +190,8 @@ impl<T: Send + 'static> TopicReader<T> {
                 Err(error) if error.is_no_node() => return Ok(None),
                 read => read?,
             };
-            // Events arrive before the replies that show them, so a recreated directory has made the tracker stale.
+            // A watch event arrives before any reply that shows its change. If the message came from a recreated
+            // directory, applying the events therefore makes the tracker stale.
             self.apply_events(&mut Context::from_waker(Waker::noop()));
             if !self.names.is_stale() || stat.czxid <= self.listed_at {
                 return Ok(Some(self.deliver(sequence, &path, &data, &stat)));

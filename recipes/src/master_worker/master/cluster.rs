@@ -28,14 +28,15 @@ pub(super) struct ClusterState {
     pub(super) workers: BTreeMap<Name, WorkerEntry>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<Name, Vec<Name>>,
-    /// The tasks whose risk is not `Normal`. There usually are none.
+    /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
     pub(super) risks: BTreeMap<Name, TaskCrashRisk>,
     pub(super) ready: ReadyQueues,
-    /// The ends of delays and of result lifetimes.
+    /// The times at which a task's delay ends or its result expires, each with the task's name.
     timers: BTreeSet<(Instant, Name)>,
     pub(super) stale_tasks: BTreeSet<Name>,
     pub(super) stale_workers: BTreeSet<Name>,
-    /// The writes other than assignments that are due. Any change to a task discards its entry.
+    /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
+    /// its entry.
     pub(super) repairs: BTreeMap<Name, TaskRepairWrite>,
     /// The tasks that events have changed since the last call of [`ClusterState::settle`].
     touched: BTreeSet<Name>,
@@ -63,7 +64,8 @@ pub(super) struct WorkerEntry {
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
     pub(super) reserved_since: Option<Instant>,
-    /// The master's count of assignments when this worker last got one.
+    /// The value of the master's assignment counter at this worker's last assignment. Among equally loaded workers, the
+    /// one with the lowest value gets the next task.
     pub(super) last_turn: u64,
 }
 
@@ -71,13 +73,13 @@ pub(super) struct WorkerEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AssignmentState {
     Live,
-    /// The registration that received the assignment is gone.
+    /// The worker that received the assignment has died. `was_alone` is whether it had no other task.
     Orphaned {
         was_alone: bool,
     },
 }
 
-/// A write that restores an invariant for one task.
+/// A cleanup write for one task: it ends an obsolete or orphaned assignment, or deletes the expired task.
 #[derive(Debug)]
 pub(super) enum TaskRepairWrite {
     EndAssignment(Box<TaskAssignmentEnd>),
@@ -154,7 +156,7 @@ impl ClusterState {
         if kind == EventKind::NodeDeleted {
             self.remove_assignment(worker, &task);
         } else if !self.add_assignment(worker, &task) {
-            // This master has made the assignment.
+            // The assignment is already known, usually because this master made it.
             return;
         } else if self.workers.get(worker).is_none_or(|entry| entry.registration.is_none()) {
             self.stale_workers.insert(Arc::clone(worker));
@@ -162,7 +164,8 @@ impl ClusterState {
         self.touched.insert(task);
     }
 
-    /// Derives the next actions from the events. The order of events from different watches does not matter here.
+    /// Handles the tasks that events have changed: starts the expiry timer of a finished, unassigned task, and marks
+    /// the others as stale. The result does not depend on the order of events from different watches.
     pub(super) fn settle(&mut self, now: Instant) {
         for task in std::mem::take(&mut self.touched) {
             self.repairs.remove(&task);
@@ -174,7 +177,8 @@ impl ClusterState {
                         self.set_timer(&task, now + entry.result_ttl);
                     }
                 }
-                // This may be only the first part of a multi's events. A read waits for the rest.
+                // Only some of a multi's events may have arrived, so read the task again. The rest of the events arrive
+                // before that read's reply.
                 _ => self.mark_stale(task),
             }
         }
@@ -272,7 +276,7 @@ impl ClusterState {
         self.repairs.insert(Arc::clone(task), TaskRepairWrite::Expire(ops));
     }
 
-    /// Takes an unfinished task back from a worker that has died, if one has it.
+    /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
     fn recover(&mut self, task: &Name, holders: &[Name], version: i32, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
             AssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),

@@ -21,11 +21,11 @@ const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The assignments for the master's next multi.
 pub(super) struct AssignmentPlan<'a> {
     cluster: &'a mut ClusterState,
-    /// The master's count of assignments, which rotates among equally loaded workers.
+    /// The master's assignment counter, which is used to rotate among equally loaded workers.
     turn: &'a mut u64,
     now: Instant,
     limit: usize,
-    /// The `(worker, task)` pairs. The cluster already records them.
+    /// The planned `(worker, task)` pairs. They are already recorded in `cluster`, but not yet written to the server.
     planned: Vec<(Name, Name)>,
 }
 
@@ -46,7 +46,8 @@ impl<'a> AssignmentPlan<'a> {
         dispatch.planned
     }
 
-    /// Reserves workers for the isolated tasks and assigns the ones that can start. Returns the other free workers.
+    /// Reserves workers for the isolated tasks and assigns the ones that can start. Returns the other available
+    /// workers, which may be full.
     fn reserve_workers(&mut self) -> Vec<Name> {
         let cluster = &*self.cluster;
         let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
@@ -97,14 +98,16 @@ impl<'a> AssignmentPlan<'a> {
         }
     }
 
-    /// Returns the key that orders a worker by relative load and then by its last turn, or `None` if it is full.
+    /// Returns the heap key that orders a worker by its share of occupied slots, and then by the time of its last
+    /// assignment. Returns `None` if the worker is full or unavailable.
     fn order(&self, name: Name) -> Option<Reverse<(u64, u64, Name)>> {
         let worker = self.cluster.workers.get(&name)?;
         let (load, slots) = (worker.assigned.len() as u64, self.available(&name, worker)?.slots as u64);
         (load < slots).then(|| Reverse(((load << 20) / slots, worker.last_turn, name)))
     }
 
-    /// Suspects fill at most half of a worker's slots, so that a second death leaves fewer tasks to isolate.
+    /// Returns `true` if a suspect (a task whose earlier worker died) is ready and this worker has room for it.
+    /// Suspects fill at most half of the slots, rounded up, so that a second death leaves fewer tasks to isolate.
     fn takes_suspects(&self, name: &Name) -> bool {
         let has_room = |worker: &WorkerEntry| {
             self.available(name, worker)

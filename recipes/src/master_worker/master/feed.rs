@@ -53,7 +53,8 @@ impl MasterWatchFeed {
         Ok(MasterWatchFeed(shared))
     }
 
-    /// Removes and returns the events so far. They include the event for every change that a reply has shown.
+    /// Removes and returns the events so far. If a reply has already shown a change, its event is among them or was
+    /// returned earlier.
     ///
     /// The events of one watch are in order, but the events of different watches are not.
     pub(super) fn take(&self) -> Vec<WatchedEvent> {

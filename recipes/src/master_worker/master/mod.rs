@@ -83,8 +83,8 @@ impl Master {
         self
     }
 
-    /// Sets the name that is stored in `/master` for operators to read. The default is like that of a
-    /// [worker](super::Worker::name).
+    /// Sets the name that is stored in `/master` for operators to read. As for a [worker](super::Worker::name), the
+    /// default consists of the host name, the process ID and a random suffix.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
@@ -118,8 +118,8 @@ impl Master {
     /// continues with the others. It recreates the cluster's directories if they are deleted.
     ///
     /// # Errors
-    /// Fails if the client has ended, or if the master cannot determine the current assignments, for example because an
-    /// ACL prevents it from reading a worker's inbox.
+    /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current
+    /// assignments, for example because an ACL prevents it from reading a worker's inbox.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.

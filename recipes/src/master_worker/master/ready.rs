@@ -67,7 +67,7 @@ impl ReadyQueues {
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
-    /// Returns the kinds that have had a ready task since the last [report](ReadyQueues::report).
+    /// Returns the kinds that had a ready task at the last [report](ReadyQueues::report) or have had one since.
     pub(super) fn kinds(&self) -> impl Iterator<Item = &Name> {
         self.0.keys()
     }
@@ -76,7 +76,7 @@ impl ReadyQueues {
         self.0.values().map(|queues| queues[risk as usize].len()).sum()
     }
 
-    /// Returns `true` if no task is ready and the metrics already say so.
+    /// Returns `true` if no task is ready and `report` has already recorded the empty backlog.
     pub(super) fn is_idle(&self) -> bool {
         self.0.is_empty()
     }

@@ -28,8 +28,8 @@ use crate::master_worker::event::{EventCallback, MasterEvent};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
 use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter};
 
-/// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. No watch
-/// fires when they change.
+/// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. The
+/// retries need a timer, because no watch fires when an ACL or a quota changes.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The index of the task's version check among the operations of an assignment.
@@ -46,7 +46,7 @@ pub(super) struct Scheduler<'a> {
     reader: BatchReader,
     writer: BatchWriter,
     needs_listing: bool,
-    /// The czxid of `/tasks`. Task names are reused if it changes.
+    /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks to read again at the next tick, because a request for them was denied.
     deferred: BTreeSet<Name>,
@@ -162,7 +162,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Lists the directories, after the election or after events were missed.
+    /// Lists the tasks, workers and inboxes. Runs after the election, and whenever the cached state may be incomplete.
     async fn list(&mut self) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
         debug!("listing all tasks and workers");
@@ -275,7 +275,8 @@ impl<'a> Scheduler<'a> {
         self.deferred.insert(Arc::clone(task));
     }
 
-    /// Chooses the changes for one multi. Repairs get at most half of it, so that they cannot delay all assignments.
+    /// Chooses the changes for one multi. Repairs get at most half of its items, rounded up, so that they cannot delay
+    /// all assignments.
     fn plan(&mut self) -> Vec<PlannedWrite> {
         let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
         let repairs = self.cluster.repairs.keys().take(limit.div_ceil(2));

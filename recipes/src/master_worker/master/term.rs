@@ -29,7 +29,8 @@ impl MasterTerm {
         ]
     }
 
-    /// Returns the server's time in Unix milliseconds. It lags by at most one round trip, and is never ahead.
+    /// Returns the server's time in Unix milliseconds. Apart from clock drift, it is never ahead and lags by at most
+    /// one round trip.
     pub(super) async fn server_ms(&self) -> Result<u64, Error> {
         if let Some(now_ms) = self.clock.now_ms() {
             return Ok(now_ms);

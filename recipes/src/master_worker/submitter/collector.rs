@@ -26,7 +26,7 @@ pub(super) struct TaskDeleteRequest {
     pub(super) _done: oneshot::Sender<()>,
 }
 
-/// Serves reads until all senders are gone.
+/// Reads the requested status znodes in batches, until all senders are gone.
 pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<TaskOutcomeReadRequest>) {
     let (mut reader, mut batch) = (BatchReader::new(), Vec::new());
     while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
@@ -38,7 +38,8 @@ pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::Unbounded
     }
 }
 
-/// Serves deletions until all senders are gone. A task that cannot be deleted is left for the master to expire.
+/// Deletes the requested tasks in batches, until all senders are gone. A task that cannot be deleted is left for the
+/// master to expire.
 pub(super) async fn delete_tasks(
     client: &Client,
     paths: &ClusterPaths,
@@ -86,7 +87,8 @@ async fn delete_batch(
             }
         }
         BatchOutcome::Unknown(_) => {
-            // Sending an applied multi again would cost one rejection for each task.
+            // The reply was lost. Check which tasks are gone, because resending an applied multi would cost one
+            // rejection for each task.
             until_answered(|| client.sync(&paths.tasks)).await?;
             let statuses: Vec<_> = queue.iter().take(count).map(|(_, request)| paths.status(&request.task)).collect();
             let mut reads = BatchReader::new().read_all(client, &statuses).await?.into_iter();

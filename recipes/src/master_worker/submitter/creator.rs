@@ -18,7 +18,8 @@ use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchWriter, MAX_WRITE_
 use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
-/// How long an idle submitter keeps its last receipt, in the hope of deleting it along with another write.
+/// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
+/// deletion, which saves a transaction.
 const RECEIPT_LINGER: Duration = Duration::from_secs(1);
 
 /// The sequence number from which submitters choose the task names themselves. The server's counter stops at
@@ -29,7 +30,7 @@ const MAX_COUNTER_AGE: Duration = Duration::from_secs(10);
 /// The number of task names that a submitter derives from one zxid.
 const NAMES_PER_ZXID: usize = 100_000;
 
-/// A task above this size must leave [`HEADROOM_BYTES`] free in its request.
+/// The task size above which the submit request must have [`HEADROOM_BYTES`] to spare.
 const LARGE_TASK_BYTES: usize = 32 << 10;
 /// The space that a task's later multis need for error messages. The submit multi includes it as padding, so that a
 /// task that could not be retried is rejected at once, even if the limit is the server's.
@@ -54,7 +55,8 @@ pub(super) struct TaskCreator<'a> {
     /// The highest zxid that the client has seen in any session.
     last_zxid: Zxid,
     has_overflowed: bool,
-    /// Task numbers that no other submitter uses, for after the overflow.
+    /// Task numbers that no other submitter uses. They replace the server's sequence numbers once its counter is nearly
+    /// exhausted.
     own_numbers: Range<SequenceNumber>,
 }
 
@@ -165,7 +167,7 @@ impl<'a> TaskCreator<'a> {
 
     fn on_rejection(&mut self, item: usize, error: client::Error) {
         if error.is_node_exists() && self.queue[item].name.is_none() {
-            // Only a counter that has stopped repeats a name.
+            // A sequential name already exists only if the server's counter has overflowed.
             self.has_overflowed = true;
         } else if let Some(request) = self.queue.remove(item) {
             let existing = request.name.filter(|_| error.is_node_exists());
@@ -173,8 +175,8 @@ impl<'a> TaskCreator<'a> {
         }
     }
 
-    /// Returns the operations for the leading requests. A repeated key starts the next batch, so that its rejection
-    /// means that the task exists.
+    /// Returns the operations for the first queued requests. Stops before a repeated idempotency key, so that
+    /// `NODEEXISTS` always refers to an existing task and not to an earlier create in the same multi.
     async fn items(&mut self) -> Result<Vec<Vec<BatchOp>>, client::Error> {
         if self.has_overflowed && self.own_numbers.end - self.own_numbers.start < MAX_WRITE_ITEMS as SequenceNumber {
             self.reserve_numbers().await?;
@@ -195,7 +197,7 @@ impl<'a> TaskCreator<'a> {
         Ok(items)
     }
 
-    /// Reserves the numbers that derive from the zxid of a write by this submitter.
+    /// Reserves a range of unique task numbers, by creating a receipt znode and deriving the range from its czxid.
     async fn reserve_numbers(&mut self) -> Result<(), client::Error> {
         loop {
             let path = receipt::new_path(self.paths);
@@ -287,7 +289,7 @@ fn created_name(outcome: MultiOutcome) -> Option<String> {
     }
 }
 
-/// Compares two task records, ignoring the fields that a retry changes.
+/// Returns `true` if two task records have the same kind and input. Ignores all fields, since a retry changes some.
 fn is_same_task(one: &Bytes, other: &Bytes) -> bool {
     let (one, other) = (TaskRecord::decode(one), TaskRecord::decode(other));
     one.kind == other.kind && one.payload == other.payload

@@ -21,7 +21,8 @@ use crate::master_worker::record::{StatusRecord, is_keyed};
 #[derive(Default)]
 struct SubmitDrivers(Mutex<BTreeMap<String, Weak<SubmitDriver>>>);
 
-/// The sending side of the background task, which ends when this is dropped or the client ends.
+/// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
+/// handle is dropped or the client ends.
 ///
 /// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries.
 #[derive(Debug)]
@@ -58,8 +59,9 @@ impl SubmitDriver {
         let (reads, read_requests) = mpsc::unbounded_channel();
         let (deletes, delete_requests) = mpsc::unbounded_channel();
         let driver = SubmitDriver { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
-        // The client drops spawned work soon after it has ended. Waiting for its state instead would wake the loops on
-        // every reconnect, in an order that simulations cannot reproduce.
+        // `ended` resolves when the client drops its spawned work, soon after the client has ended. Watching the
+        // client's state instead would wake the loops on every reconnect, in an order that simulations cannot
+        // reproduce.
         let (mut is_alive, ended) = oneshot::channel::<()>();
         client.spawn(async move { is_alive.closed().await });
         // On the session's own thread, a request needs no more thread switches than a direct call.
@@ -87,13 +89,13 @@ impl SubmitDriver {
         replaces: Option<String>,
     ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
-        // If the task has ended, this drops `reply`.
+        // If the background task has ended, the send fails and drops `reply`, so the future returns an error.
         drop(self.creates.send(TaskCreateRequest { data, name, replaces, reply }));
         let driver = Arc::clone(self);
         async move { replied.await.unwrap_or_else(|_| Err(driver.ended())) }
     }
 
-    /// Waits until the task has a status. Returns the watch on the task if it has not fired.
+    /// Waits until the task has a status. Returns the child watch on the task if one is still set.
     ///
     /// One child watch reports both the status and the deletion of the task, and no other task's changes.
     pub(super) async fn wait(&self, task: &str) -> Result<Option<OneshotWatch>, Error> {

@@ -145,7 +145,7 @@ impl<O> TaskHandle<O> {
         Ok(status.is_some_and(|(data, _)| data == cancelled) || self.outcome.get() == Some(&StatusRecord::Cancelled))
     }
 
-    /// Returns a stream of the task's current status and later changes, which ends when the task finishes.
+    /// Returns a stream of the task's current status and later changes, which ends after a final status or an error.
     ///
     /// Short-lived statuses may be skipped. While the task waits, the stream has one watch per worker, whereas
     /// [`TaskHandle::result`] needs only one. Dropping the stream removes its watches.
@@ -186,7 +186,8 @@ pub(super) fn decode_outcome<O>(
     }
 }
 
-/// Returns `true` if `outcome` carries everything that the task's status holds, so that the task can be deleted.
+/// Returns `true` if the task can be deleted, because `outcome` is its decoded output, its failure or its cancellation.
+/// After any other error, such as a decoding error, the task is kept.
 pub(super) fn is_delivered<T>(outcome: &Result<T, Error>) -> bool {
     matches!(outcome, Ok(_) | Err(Error::TaskFailed { .. } | Error::TaskCancelled { .. }))
 }

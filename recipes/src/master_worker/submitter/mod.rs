@@ -54,7 +54,7 @@ use crate::session::ambient::{self, on_client};
 pub struct TaskClient {
     client: Option<Client>,
     root: String,
-    /// The driver that was used last. Keeping it alive saves a request for each later submit.
+    /// The driver that was used last. Keeping it alive lets later submits reuse its reading of the sequence counter.
     driver: Arc<Mutex<Option<Arc<SubmitDriver>>>>,
 }
 
@@ -167,8 +167,8 @@ impl TaskClient {
 
     /// Atomically replaces the dead letter of `task` with a new task, and returns a handle to that one.
     ///
-    /// The new task has a new name, the same input and options, all its attempts, and no idempotency key. The failed
-    /// task's outcome does not change.
+    /// The new task has a new name, the same input and options except for the delay, no used attempts, and no
+    /// idempotency key. The failed task's outcome does not change.
     ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.

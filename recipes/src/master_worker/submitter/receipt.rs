@@ -1,6 +1,7 @@
 //! Receipts, which tell a submitter whether a multi whose reply was lost created its tasks.
 //!
-//! Each submit multi also creates `/receipts/<guid>`. The submitter's next multi deletes it.
+//! Each submit multi also creates `/receipts/<guid>`. The submitter deletes it with its next multi, or after an idle
+//! second.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,10 +16,11 @@ use crate::common::retry::until_answered;
 use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, optional};
 use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX, ensure_directory};
 
-/// The data of a receipt that its submitter created afterwards, so that the lost multi can never be applied.
+/// The data of a receipt that a submitter creates after a lost reply. Occupying the receipt's path guarantees that the
+/// original multi can no longer be applied.
 const ABORTED: &str = "aborted";
 
-/// The number of consecutive tasks that each step of a search reads at the low end and at the high end.
+/// The number of consecutive tasks that each step of `find_tasks` reads at the low and the high end of its range.
 const EDGE_PROBES: (u32, u32) = (24, 16);
 
 pub(super) fn new_path(paths: &ClusterPaths) -> String {
@@ -72,7 +74,7 @@ pub(super) enum LostMultiOutcome {
     Applied(Zxid),
     /// The multi was not applied and never will be.
     NotApplied,
-    /// The master may have deleted the receipt because of its age.
+    /// The outcome is unknown: the receipt is missing, but the master may have deleted it because of its age.
     Expired,
 }
 
@@ -111,8 +113,9 @@ pub(super) fn next_number(directory: &Stat) -> u32 {
 
 /// Finds the sequential tasks that the transaction `zxid` created, and returns their names and data in order.
 ///
-/// The transaction created `count` tasks with consecutive numbers, none of them below `lowest`. Only other clients'
-/// tasks that were created while it was in flight lie in between, so one step of the search is usually enough.
+/// The transaction created `count` tasks with consecutive numbers, none of them below `lowest`. Between `lowest` and
+/// them are only the tasks created since the counter was read, so one step of the search is usually enough. Tasks that
+/// have already been deleted are missing from the result.
 pub(super) async fn find_tasks(
     client: &Client,
     paths: &ClusterPaths,

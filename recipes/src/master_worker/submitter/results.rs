@@ -33,9 +33,9 @@ type IndexedStatus = (usize, Result<(StatusRecord, Option<OneshotWatch>), Error>
 /// submitted yields that error first. The stream watches the 16,384 oldest tasks that it has not yielded, so a later
 /// task that finishes early is yielded once it is in that window.
 ///
-/// Outcomes stay on the server until the stream is polled, and a task is deleted only after its outcome was yielded.
-/// The stream ends once all deletions are done. If it is dropped earlier, the remaining tasks still run, and
-/// [`TaskClient::attach_all`](super::TaskClient::attach_all) can collect them.
+/// Outcomes stay on the server until the stream is polled or they expire, and a task is deleted only after its outcome
+/// was yielded. The stream ends once all deletions are done. If it is dropped earlier, the remaining tasks still run,
+/// and [`TaskClient::attach_all`](super::TaskClient::attach_all) can collect them.
 ///
 /// ```
 /// # use menagerie_recipes::master_worker::{Master, TaskClient, Worker};
@@ -108,8 +108,8 @@ impl<O> TaskResults<O> {
         self.names.get(index)?.as_deref()
     }
 
-    /// Keeps each yielded task until the stream is polled again. A consumer that fails to store an outcome can then
-    /// drop the stream, and collect that task later.
+    /// Delays the deletion of each yielded task until the stream is polled again. A consumer that fails to store an
+    /// outcome can then drop the stream, and collect that task later.
     pub fn delete_on_next_poll(mut self) -> Self {
         self.deletes_on_next_poll = true;
         self

@@ -126,7 +126,8 @@ pub(super) async fn has_worker(client: &Client, paths: &ClusterPaths, kind: &str
     Ok(false)
 }
 
-/// Returns the name, kind and status of every task, in submission order. An unreadable task counts as waiting.
+/// Returns the name, kind and status of every task, in submission order. An unreadable task comes first, with an empty
+/// kind, and counts as unfinished.
 pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(String, String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (BatchReader::new(), BTreeMap::new());

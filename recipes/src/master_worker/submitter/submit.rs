@@ -33,7 +33,8 @@ pub(super) type Payloads<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>
 /// handle is used.
 ///
 /// # Errors
-/// - [`Error::TaskTooLarge`] if the task does not fit into a request, with 16 KiB to spare for error messages.
+/// - [`Error::TaskTooLarge`] if the task does not fit into a request. A task above 32 KiB must leave 16 KiB to spare
+///   for error messages.
 /// - [`Error::Invalid`] or [`Error::Codec`] if the kind, an option or the input is invalid.
 /// - [`Error::Indeterminate`] if the reply was lost and the client cannot check whether the task was created.
 /// - [`Error::Lost`] if the reply was lost, and the task has run and was deleted before the client could reconnect.
@@ -84,7 +85,7 @@ pub struct SubmitAllTasksBuilder<'a, O> {
     payloads: Payloads<'a>,
 }
 
-/// Everything about a submit except its input.
+/// The parts of a submit that all its tasks share: the client, the kind, the options and the output decoder.
 pub(super) struct SubmitTemplate<O> {
     tasks: TaskClient,
     record: TaskRecord,

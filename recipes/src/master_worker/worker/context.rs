@@ -11,7 +11,7 @@ use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::master_worker::paths::ClusterPaths;
 use crate::master_worker::transition::TaskAssignment;
 
-/// The value of [`TaskAttempt::progress`] while there is nothing to write. It is the bit pattern of a NaN.
+/// The value of [`TaskAttempt::progress`] while there is no new progress. It is a NaN, which handlers cannot report.
 const NO_PROGRESS: u64 = u64::MAX;
 
 /// The second argument of a handler: it describes the current attempt, reports progress and fences writes.
@@ -31,7 +31,7 @@ const NO_PROGRESS: u64 = u64::MAX;
 #[derive(Debug, Clone)]
 pub struct TaskContext(pub(super) Arc<TaskAttempt>);
 
-/// The state that the attempts of one registration share.
+/// The state that all attempts share during one registration of the worker.
 #[derive(Debug)]
 pub(super) struct SharedAttemptState {
     /// A handle that is bound to the session that owns the registration.
@@ -81,7 +81,8 @@ impl TaskContext {
         }
     }
 
-    /// Returns `true` if this attempt is over: it timed out, the task was cancelled, or the worker has lost the task.
+    /// Returns `true` if this attempt is over: the handler returned or timed out, the task was cancelled, or the worker
+    /// has lost the task or handed it back.
     ///
     /// An async handler is then dropped at its next await point. A blocking handler should check this regularly and
     /// return. Its result is discarded.
@@ -99,8 +100,9 @@ impl TaskContext {
         self.0.czxid.into()
     }
 
-    /// Starts a batch of writes that is applied only while this attempt has the task. It fails if the task has been
-    /// assigned again, even to the same worker.
+    /// Starts a batch of writes that is applied only while this attempt's assignment exists. It fails if the task has
+    /// been assigned again, even to the same worker. After a timeout or a cancellation, it can still succeed until the
+    /// assignment is deleted.
     pub fn fenced(&self) -> FencedMulti {
         let (TaskAssignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
         let assignment = registration.paths.assignment(worker, task);
@@ -115,7 +117,8 @@ impl TaskAttempt {
         Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }
 
-    /// Returns `true` for the first caller only: either the handler may start, or the task can be handed back.
+    /// Returns `true` for the first caller only. This decides the race between starting the handler and handing the
+    /// unstarted task back.
     pub(super) fn claim(&self) -> bool {
         !self.is_claimed.swap(true, Ordering::AcqRel)
     }

@@ -76,7 +76,7 @@ enum AssignmentInboxPhase {
     Ending(Box<TaskAssignmentEnd>),
 }
 
-/// Cancels its handler when it is dropped.
+/// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
 struct ActiveAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
@@ -417,7 +417,8 @@ impl<'a> AssignmentInbox<'a> {
                     self.drop_entry(&task);
                     self.stale.insert(task);
                 } else if !make_room_for_dead_letter(client, paths, &error).await {
-                    // Giving up the assignment would only make another worker repeat the work.
+                    // Keep the result and retry the write later. Giving the task up would make another worker repeat
+                    // it.
                     self.defer(task, &error);
                 }
             }

@@ -220,7 +220,7 @@ impl Worker {
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths) = (client.bind_session(), ClusterPaths::new(&self.root));
-        // Blocking handlers outlive a registration, so their slots must too.
+        // A blocking handler can keep running after the registration is lost, so all registrations share the slots.
         let slots = HandlerSlots::new(self.concurrency);
         while !shutdown.is_requested() {
             match self.work(&session, &paths, &slots, &shutdown).await {
@@ -263,7 +263,8 @@ impl Worker {
             if loss != LossReason::DeadlinePassed {
                 break Err(Error::lost(held.path(), loss));
             }
-            // Sessions survive an outage of the whole service. Unregistering would then count as a death.
+            // The session may still be alive, for example after an outage of all servers. Try to keep the registration,
+            // because the master would count its removal as a worker death.
             warn!(worker = self.name, "the session may have expired; cancelling the running handlers");
             inbox.cancel_running();
             let regained = shutdown.run_until_requested(held.regain()).await;
