@@ -11,8 +11,8 @@ use crate::zab::LearnerStats;
 /// Timeout for a query to the event loop: half of Prometheus' default scrape timeout.
 const QUERY_TIMEOUT_MS: u64 = 5_000;
 
-/// Sends a query to the event loop. Returns `None` on timeout. A stuck loop is not queried, so that queries do
-/// not pile up.
+/// Sends a query to the event loop. Returns `None` on timeout, or if the loop has exited. The time that the loop has
+/// already spent in its current iteration counts toward the timeout, so queries to a stuck loop do not pile up.
 pub(super) async fn query<T>(context: &ServerContext, make_event: fn(oneshot::Sender<T>) -> LoopEvent) -> Option<T> {
     let left_ms =
         QUERY_TIMEOUT_MS.checked_sub(context.metrics.in_iteration.elapsed_ms(context.clock.monotonic_ms()))?;

@@ -24,7 +24,8 @@ pub(super) struct HttpPeer {
     pub(super) ids: Vec<Id>,
     /// Set by `restore` to keep the event loop paused until this connection closes.
     pub(super) pause_guard: OnceLock<EventLoopPauseGuard>,
-    /// The connection is evictable until the super user has authenticated on it.
+    /// The connection's slot on the HTTP port. A full port may evict the connection, unless it has run a command that
+    /// authenticated the super user.
     pub(super) slot: ConnectionSlot,
 }
 

@@ -21,7 +21,8 @@ pub struct AdminConfig {
     /// `admin.idleTimeout`, in milliseconds: the timeout for receiving request headers, and for a stalled body
     /// transfer.
     pub idle_timeout_ms: u32,
-    /// `admin.maxConnections`: maximum number of connections per listen address. Further ones evict others.
+    /// `admin.maxConnections`: maximum number of connections per listen address. A low file descriptor limit reduces
+    /// it. At the limit, a new connection evicts an unauthenticated one.
     pub max_connections: u32,
     /// `admin.forceHttps`: accept only HTTPS, using the `ssl.quorum.*` certificates.
     pub force_https: bool,
@@ -44,10 +45,11 @@ pub struct AdminConfig {
 pub struct ConsoleConfig {
     /// `console.enabled`: whether to serve the console.
     pub enabled: bool,
-    /// `console.writable`: whether logged-in users may modify znodes, subject to ACLs.
+    /// `console.writable`: whether logged-in users may modify znodes, subject to ACLs, and whether the super user may
+    /// perform operator actions, such as ending a session.
     pub writable: bool,
-    /// `console.anonymous`: whether a console that does not listen on loopback serves users without a verified login,
-    /// provided that a client port on the network does so too.
+    /// `console.anonymous`: whether the console serves users without a verified login (SASL, a certificate or the super
+    /// user) even if it does not listen on loopback. A client port on the network must admit such users too.
     pub anonymous: bool,
     /// `console.hosts`: accepted host names, in addition to IP addresses, `localhost` and the members' host names.
     pub hosts: Vec<String>,

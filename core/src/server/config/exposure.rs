@@ -12,7 +12,8 @@ use crate::wire::Perms;
 const MODIFY_PERMS: Perms = Perms::CREATE.union(Perms::DELETE).union(Perms::ADMIN);
 
 /// Logs a warning if unauthenticated clients on other machines can create or delete children of `/`, or change its ACL.
-/// `plain` is the address on which the server accepts plaintext client connections.
+/// Logs another if `session.zookeeperPasswords` is on and a client port does not listen on loopback. `plain` is the
+/// address on which the server accepts plaintext client connections.
 pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &DataTree) {
     if let Some(address) = addresses_without_client_auth(config, plain).find(|address| is_open(config, *address, tree))
     {

@@ -78,10 +78,10 @@ pub struct QuorumConfig {
     /// `forceSnapshotSync`: always sync learners by snapshot, even if they are only slightly behind.
     pub force_snapshot_sync: bool,
     /// `leader.maxConcurrentSnapSyncs`: maximum number of concurrent SNAP syncs. Observers over the limit are
-    /// disconnected.
+    /// disconnected; voters are exempt.
     pub max_concurrent_snap_syncs: u32,
-    /// `leader.maxConcurrentDiffSyncs`: maximum number of concurrent DIFF syncs. Observers over the limit are
-    /// disconnected.
+    /// `leader.maxConcurrentDiffSyncs`: maximum number of concurrent DIFF and TRUNC syncs. Observers over the limit are
+    /// disconnected; voters are exempt.
     pub max_concurrent_diff_syncs: u32,
 }
 

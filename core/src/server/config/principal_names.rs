@@ -62,7 +62,8 @@ pub(crate) fn host_of(principal: &str) -> Option<&str> {
     parts(principal)?.get(2).copied()
 }
 
-/// Splits a principal into realm, name and optional host. Returns `None` if it has more parts or escaped characters.
+/// Splits a principal into realm, name and optional host. Returns `None` if it has no realm, more parts, or escaped
+/// characters.
 fn parts(principal: &str) -> Option<Vec<&str>> {
     let (name, realm) = principal.split_once('@')?;
     let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();

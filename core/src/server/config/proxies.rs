@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-/// `proxyAddresses`: each connection from one of these addresses has its own watch budget, instead of sharing the
-/// budget of its address.
+/// `proxyAddresses`: the addresses of known proxies. The watch memory limit (`clientWatchLimitInKb`) applies to each
+/// connection from a proxy, instead of to all connections from its address together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownProxiesConfig {
     /// Whether connections from this host count as proxied, which covers a sidecar proxy. On by default.

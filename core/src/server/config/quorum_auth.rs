@@ -25,7 +25,8 @@ pub enum QuorumAuthMechanism {
         /// The credentials for outgoing connections, from the JAAS section `QuorumLearner`.
         login: DigestLogin,
     },
-    /// Kerberos. Accepts any principal `service/host@REALM` whose host is in the member list.
+    /// Kerberos. Accepts any principal `service/host@REALM` whose host is in the member list or in
+    /// `quorum.allowedObservers`.
     Kerberos {
         /// The identity for incoming connections, from the JAAS section `QuorumServer`.
         server: KerberosConfig,

@@ -22,7 +22,8 @@ pub struct SaslConfig {
     pub principal_mapping: PrincipalMapping,
     /// `superUser`, `superUser.*`: the SASL users that bypass ACL checks.
     pub super_users: BTreeSet<String>,
-    /// `allowSaslFailedClients`: keep a client connected, without a SASL identity, after it fails to authenticate.
+    /// `allowSaslFailedClients`: keep a client connected, without a SASL identity, after it fails to authenticate. Has
+    /// no effect if the `sasl` scheme is enforced.
     pub allow_failed: bool,
 }
 

@@ -26,8 +26,8 @@ pub struct ServerConfig {
     pub data_dir: PathBuf,
     /// `dataLogDir`: holds `version-2/` with the transaction log. Defaults to `data_dir`.
     pub data_log_dir: PathBuf,
-    /// `clientPort`, `clientPortAddress`: the plaintext client address. Port 0 picks a free port. If `None`, the server
-    /// starts only if a TLS client address is set.
+    /// `clientPort`, `clientPortAddress`: the plaintext client address. Port 0 picks a free port, but `clientPort=0` in
+    /// `zoo.cfg` counts as not set. If `None`, the server starts only if a TLS client address is set.
     pub client_address: Option<SocketAddr>,
     /// `clientPortListenBacklog`: the listen backlog of the client ports. `None` means 1024.
     pub client_port_listen_backlog: Option<u32>,
@@ -53,7 +53,8 @@ pub struct ServerConfig {
     pub eager_acl_check: bool,
     /// `globalOutstandingLimit`: the number of outstanding requests above which the server pauses reading from clients.
     pub global_outstanding_limit: u32,
-    /// Throttles for writes, large requests and new sessions. All are off by default.
+    /// Throttles for writes, large requests, heavy clients and new sessions. Only `throttleHeavyClients` is on by
+    /// default.
     pub throttle: ThrottleConfig,
     /// `jute.maxbuffer`, in bytes: the maximum size of a client frame.
     pub jute_maxbuffer: usize,
@@ -129,7 +130,8 @@ pub struct ServerConfig {
     pub serialize_last_zxid: bool,
     /// `extendedTypesEnabled`: allow TTL znodes.
     pub extended_types_enabled: bool,
-    /// `keeperFeatureFlags`: announce the operations of ClickHouse Keeper in `/keeper/feature_flags`.
+    /// `keeperFeatureFlags`: announce the operations of ClickHouse Keeper in `/keeper/feature_flags`, as long as all
+    /// members run Menagerie.
     pub keeper_feature_flags: bool,
     /// `enforceQuota`: reject writes that exceed a hard quota. If off, violations are only logged.
     pub enforce_quota: bool,

@@ -5,7 +5,8 @@
 pub struct ThrottleConfig {
     /// `request_throttle_max_requests`: maximum number of in-flight writes. `None` means unlimited.
     pub max_requests: Option<u32>,
-    /// `request_stale_latency_check`: a request that waited longer than its session's timeout is stale.
+    /// `request_stale_latency_check`: treat a write as stale if the throttle delayed it for longer than its session's
+    /// timeout.
     pub stale_latency_check: bool,
     /// `request_throttle_drop_stale`: close the connection of a stale request rather than execute it.
     pub drop_stale: bool,

@@ -7,7 +7,8 @@ use crate::security::tls::TlsConfig;
 /// TLS settings for client and quorum connections. TLS is off by default.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerTlsConfig {
-    /// `secureClientPort`, `secureClientPortAddress`: the TLS client address. Port 0 picks a free port.
+    /// `secureClientPort`, `secureClientPortAddress`: the TLS client address. Port 0 picks a free port, but
+    /// `secureClientPort=0` in `zoo.cfg` counts as not set.
     pub client_address: Option<SocketAddr>,
     /// `client.portUnification`: also accept TLS on `clientPort`.
     pub client_port_unification: bool,

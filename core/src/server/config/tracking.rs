@@ -9,8 +9,8 @@ pub struct ActivityTrackingConfig {
     /// `tracking.slowRequestMs`: the latency from which a request is slow, in milliseconds. 0 turns off the
     /// slow-request log.
     pub slow_request_ms: u32,
-    /// `tracking.nameAllNamespaces`: whether metrics name the children of the root even if a client without a login
-    /// cannot list them.
+    /// `tracking.nameAllNamespaces`: whether the per-namespace metrics show the names and quotas of the root's children
+    /// even if a client without a login cannot read them.
     pub name_all_namespaces: bool,
 }
 

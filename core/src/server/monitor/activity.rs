@@ -21,13 +21,14 @@ use crate::server::telemetry::metrics::{
 use crate::server::{ServerContext, ServerId};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Fifteen minutes, with one point per short window.
+/// Length of the load history: fifteen minutes, with one point every `SHORT_WINDOW_SECONDS`.
 const MAX_HISTORY_POINTS: usize = 15 * 60 / SHORT_WINDOW_SECONDS;
 const MAX_SLOW_REQUESTS: usize = 20;
 /// Minimum time between two searches of all connections for the writers of hot paths.
 const WRITER_SEARCH_INTERVAL_MS: u64 = 3_000;
 
-/// Updates the report until the server stops. `failed` is cancelled when the event loop or the disk thread ends.
+/// Updates the member report once per second until the server stops. `failed` is cancelled when the event loop or the
+/// disk thread ends. That counts as an unrecoverable error, unless a restart is planned.
 pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) {
     let mut aggregator = ActivityAggregator::default();
     aggregator.readings.push_back(ActivityCounterValues::take(&context, context.clock.monotonic_ms()));
@@ -46,13 +47,14 @@ pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) 
 #[derive(Default)]
 struct ActivityAggregator {
     updates: usize,
-    /// The counters at the start of the short window, and after each second in it.
+    /// The last `SHORT_WINDOW_SECONDS + 1` readings of the counters, one per second, oldest first.
     readings: VecDeque<ActivityCounterValues>,
     windows: ActivityWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
     locks: LockMonitor,
-    /// The writers that the last search found among the connections, and the time at which the next one may run.
+    /// The client details of the sessions that write hot paths, from the last search of the connections. The next
+    /// search may run at the monotonic time `next_search_ms`.
     writers: BTreeMap<i64, ClientDetails>,
     next_search_ms: u64,
 }
@@ -97,8 +99,8 @@ impl ActivityAggregator {
         });
     }
 
-    /// Looks up the sessions in `wanted` for the next report. A writer that causes many watch events may write too
-    /// rarely to be sampled.
+    /// Finds the address and identity of the sessions in `wanted` among this member's connections, for the next report.
+    /// The samples may lack them: a writer that causes many watch events may write too rarely to be sampled.
     fn find_writers(&mut self, context: &ServerContext, wanted: &BTreeSet<i64>, now_ms: u64) {
         if now_ms < self.next_search_ms || wanted.iter().all(|session| self.writers.contains_key(session)) {
             return;
@@ -213,7 +215,8 @@ fn history_point(
     }
 }
 
-/// Splits the latency of a second's slowest request, logs the request, and returns its entry for the report.
+/// Logs the slowest request of the last second, with its latency split into stages where they are known. Returns the
+/// request's entry for the member report.
 fn log_slow_request(context: &ServerContext, now: Timestamp, slow: SlowSample) -> SlowRequest {
     let SlowSample { request, zxid, received_ms, replied_ms } = slow;
     let total_ms = replied_ms - received_ms;

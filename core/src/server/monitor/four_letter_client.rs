@@ -13,7 +13,8 @@ use crate::wire::{HostPort, frame};
 #[cfg(feature = "tls")]
 use crate::security::tls::{ReloadingConnector, TlsFailure};
 
-/// Maximum response size in bytes. Enough for the `cons` output of about 40,000 connections.
+/// Maximum response size in bytes; a longer response is truncated. Enough for the `cons` output of about 40,000
+/// connections.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 
 /// A client for four-letter-word commands.
@@ -43,7 +44,8 @@ impl FourLetterClient {
         !matches!(self, FourLetterClient::Plain)
     }
 
-    /// Sends `word` to the server at `address` and returns its response, or a timeout error.
+    /// Sends `word` to the server at `address` and returns its response. Fails on a connection or TLS error, and with
+    /// `io::ErrorKind::TimedOut` if the whole exchange takes longer than `timeout`.
     pub async fn query(&self, address: &HostPort, word: &str, timeout: Duration) -> io::Result<String> {
         let timed_out = |_| {
             io::Error::new(io::ErrorKind::TimedOut, format!("no answer to `{word}` within {} s", timeout.as_secs()))

@@ -26,11 +26,13 @@ const ADDRESS_CACHE_MS: u64 = 10_000;
 
 #[derive(Default)]
 pub(super) struct LockMonitor {
-    /// By the key of [`DataTree::wait_queues`]: the creation zxid of the holder's znode, and when it was first seen.
+    /// The holder of each contended lock: the creation zxid of its znode, and the monotonic time in milliseconds at
+    /// which it was first seen. The key is the lock's key in [`DataTree::wait_queues`].
     holders: BTreeMap<u32, (Zxid, u64)>,
-    /// The key at which the next sample starts.
+    /// The key in `DataTree::wait_queues` at which the next sample starts.
     cursor: u32,
-    /// The reported holders by session, and the monotonic time at which they must be looked up again.
+    /// The cached client details of the reported holders, by session. They expire at the monotonic time
+    /// `clients_expire_ms`.
     clients: BTreeMap<i64, ClientDetails>,
     clients_expire_ms: u64,
 }
@@ -44,7 +46,8 @@ struct LockQueueFront {
 }
 
 impl LockMonitor {
-    /// Takes a sample, and returns the stuck locks. Call it once per second.
+    /// Samples the holders, and returns the stuck locks. A lock is stuck if one holder has blocked its waiters for at
+    /// least `STUCK_LOCK_MS`. Call this once per second.
     pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLock> {
         let stuck = {
             let tree = context.shared.tree();
@@ -120,8 +123,9 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockQueu
     Some(LockQueueFront { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
 }
 
-/// Returns whether the oldest ephemeral child of `lock` is really the holder. In the internal lock of a semaphore it
-/// only waits for a lease, and the holder of a durable lock is a persistent znode.
+/// Returns whether `lock` may be reported: its path is short enough, and its oldest ephemeral child is really the
+/// holder. In the internal lock of a semaphore, that child only waits for a lease. The holder of a durable lock is a
+/// persistent znode.
 fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>) -> bool {
     let is_in_semaphore = kazoo_semaphore_path(path).is_some()
         || (path::name(path) == "locks" && tree.node(&path::join(path::parent(path), "leases")).is_some());

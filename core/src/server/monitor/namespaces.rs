@@ -1,4 +1,4 @@
-//! The metrics by namespace, and the rule for which namespaces they may name.
+//! The metrics by namespace (a child of the root with its subtree), and the rule for which namespaces they may name.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +39,9 @@ pub(super) fn record(context: &ServerContext, samples: &[ClientMessageSample], n
     }
 }
 
-/// Returns the sums of the quotas in each namespace. As in ZooKeeper, a hard limit replaces a soft one, and a missing
-/// limit counts as -1.
+/// Returns the sums of the quotas in each namespace, in the order of `QUOTA_GAUGES`. As in ZooKeeper, a hard limit
+/// replaces a soft one, and a missing limit counts as -1. Unless `tracking.nameAllNamespaces` is on, quotas that a
+/// client without a login cannot read are left out.
 pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
     let (tree, mut sums) = (context.shared.tree(), BTreeMap::<String, [i64; 4]>::new());
     if !are_names_public(context, &tree) {

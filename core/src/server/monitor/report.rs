@@ -14,8 +14,8 @@ use crate::wire::{Id, Perms, path};
 
 /// Returns this member's report for a caller with the identities `ids`.
 ///
-/// `tree` is the guard of `context.shared.tree()`. The cost is bounded, and the function waits for neither the event
-/// loop nor the disk.
+/// The caller holds the read lock `context.shared.tree()`, and passes its guard as `tree`. The cost is bounded, and the
+/// function waits for neither the event loop nor the disk.
 pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_history: bool) -> MemberReport {
     let now = context.clock.now();
     let id = context.config.server_id.filter(|_| context.config.is_distributed());
@@ -123,7 +123,8 @@ impl<'a> MemberReportPermissions<'a> {
             identity.identity.take_if(|identity| !self.may_see_identity(identity));
             self.fold_optional(&mut identity.path);
         }
-        // The entries are sorted, so a merged entry keeps the operation of its heaviest part.
+        // Entries that fold to the same visible path are merged. They are sorted by load, so the merged entry keeps the
+        // operation of the heaviest.
         let mut paths: Vec<PathActivity> = Vec::new();
         for mut entry in std::mem::take(&mut hitters.paths) {
             entry.is_subtree |= self.fold(&mut entry.path);
@@ -148,7 +149,8 @@ impl<'a> MemberReportPermissions<'a> {
         client.identity.take_if(|identity| !self.may_see_identity(identity));
     }
 
-    /// A session from before the protection started keeps ZooKeeper's password, so its id stays hidden.
+    /// Returns whether the caller may see the id `session`. A session that still has ZooKeeper's password can be
+    /// resumed with its id alone, so that id is shown only if the caller may list all connections anyway.
     fn may_see_session(&self, session: &str) -> bool {
         let shared = &self.context.shared;
         let is_guessable = |id| shared.has_session(id) && shared.password_to_issue(self.tree, id).0 == password(id);
@@ -202,7 +204,8 @@ impl<'a> MemberReportPermissions<'a> {
     }
 }
 
-/// Returns the members, unless the ACL of `/zookeeper/config` hides them from a caller with the identities `ids`.
+/// Returns the members' addresses. The list is empty on a standalone server, and if the ACL of `/zookeeper/config`
+/// hides it from a caller with the identities `ids`.
 fn member_addresses(context: &ServerContext, tree: &DataTree, ids: &[Id]) -> Vec<MemberAddress> {
     let is_hidden =
         tree.node(CONFIG_PATH).is_some_and(|node| !auth::permits(&context.auth, node.acl(), ids, Perms::READ));

@@ -1,8 +1,8 @@
 //! Counts recent failed logins per address, to slow down password guessing.
 //!
-//! After a few failures, the answer to every login from that address is delayed, whether the login succeeds or not.
-//! Otherwise an attacker could take a missing answer for a failure and disconnect early. No address is locked out,
-//! because many clients may share it.
+//! After a few failures, the answer to every login from that address is delayed, whether the login succeeds or not. If
+//! only failures were delayed, the delay itself would reveal the outcome, and an attacker would not wait for it. No
+//! address is locked out, because many clients may share it.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};

@@ -1,7 +1,8 @@
 //! A mergeable sketch of the heaviest clients, identities and paths, in bounded memory.
 //!
-//! Each second's samples are counted exactly and then pruned, as in lossy counting (Manku and Motwani, 2002). A pruned
-//! client has at most 1/33 of each measure in that interval, which bounds the error of any sum of intervals. A pruned
+//! Each second's samples are counted exactly and then pruned, as in lossy counting (Manku and Motwani, 2002). The
+//! measures are requests, writes, bytes and watch events. The 32 heaviest clients of each measure are kept, so a pruned
+//! client has at most 1/33 of each total in that interval, which bounds the error of any sum of intervals. A pruned
 //! path is added to its parent, as for hierarchical heavy hitters (Cormode and others, 2003), so a million paths with
 //! little traffic each appear as their common prefix.
 
@@ -15,7 +16,7 @@ use crate::inspect::activity::{
 };
 use crate::wire::path;
 
-/// Requests, writes, bytes and watch events.
+/// The four measures of traffic, in this order: requests, writes, bytes and watch events.
 type Measures = [u64; MEASURES];
 const MEASURES: usize = 4;
 /// The number of entries per measure that a sketch keeps, and that a report shows.
@@ -31,11 +32,12 @@ const LONG_WINDOW_SLICES: usize = 20;
 #[derive(Debug, Default)]
 pub(crate) struct ActivityWindows {
     seconds: VecDeque<ActivitySketch>,
-    /// The current slice. It is pruned only when complete, so that a client that starts late in it is not displaced.
+    /// The newest, incomplete slice of the five-minute window. It is pruned only when complete, so that a client that
+    /// starts late in it is not displaced.
     open: ActivitySketch,
     open_seconds: usize,
     slices: VecDeque<ActivitySketch>,
-    /// The sum of `slices`.
+    /// The pruned sum of the completed `slices`.
     closed: ActivitySketch,
 }
 
@@ -54,7 +56,8 @@ impl ActivityWindows {
         push_bounded(&mut self.seconds, second, SHORT_WINDOW_SECONDS);
     }
 
-    /// Returns the short and the long window. `find_writer` describes a session that is not among the heavy clients.
+    /// Returns the heavy hitters of the last five seconds and of the last five minutes. `find_writer` supplies the
+    /// client details of a path's main writer if that session is not among the sketch's clients.
     pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ClientDetails) -> [HeavyHitters; 2] {
         [ActivitySketch::sum(&self.seconds), ActivitySketch::sum([&self.closed, &self.open])]
             .map(|sketch| sketch.report(&mut find_writer))
@@ -79,7 +82,8 @@ struct ActivitySketch {
     paths: BTreeMap<Arc<str>, SketchEntry>,
 }
 
-/// The traffic of one client, identity or path. Pruning reduces each list of weighted candidates to its winner.
+/// The traffic of one client, identity or path. `ops`, `paths` and `writers` list candidates with their weights.
+/// Pruning reduces each list to one element: the main operation, path or writer.
 #[derive(Debug, Default)]
 struct SketchEntry {
     measures: Measures,
@@ -156,7 +160,8 @@ impl ActivitySketch {
         merge_entries(&mut self.paths, &later.paths);
     }
 
-    /// Reduces each table to at most `limit` entries per measure.
+    /// Keeps at most `limit` clients and identities per measure, and merges light paths into their parents until at
+    /// most `MEASURES * limit + 1` paths remain.
     fn pruned(mut self, limit: usize) -> Self {
         keep_heaviest(&mut self.clients, limit);
         keep_heaviest(&mut self.identities, limit);

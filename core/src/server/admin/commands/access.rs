@@ -26,8 +26,8 @@ impl AdminCaller {
     }
 }
 
-/// Checks the password in the `Authorization` header, if there is one. Logs a wrong one, and delays the request if its
-/// address has had failed logins.
+/// Slows down password guessing through an `Authorization: digest` header. Any password but the super user's is logged
+/// and counted as a failed login. Waits if the client's address has had several recent failures.
 pub(super) async fn throttle_login(context: &ServerContext, request: &HttpRequest) {
     let Some(credentials) = request.header("authorization").and_then(|header| header.strip_prefix("digest ")) else {
         return;
@@ -43,7 +43,8 @@ pub(super) async fn throttle_login(context: &ServerContext, request: &HttpReques
     context.registry.failed_logins.record_and_wait(request.peer.address.ip(), has_failed).await;
 }
 
-/// Returns the identities that the `Authorization` header proves, or `None` if there is no such header.
+/// Returns the identities that the `Authorization` header yields, or `None` if there is no such header. The list is
+/// empty if the credentials are rejected.
 ///
 /// A client certificate counts only together with the `Authorization` header, which a cross-site page cannot make a
 /// browser send.

@@ -44,7 +44,7 @@ pub(super) async fn handle(
         Some("commit") => commit,
         Some("abort") => abort,
         Some(_) => return Err(AdminError::new(StatusCode::BAD_REQUEST, "step: use status, stage, commit or abort")),
-        // This also applies to a member without a leader, which may only be partitioned.
+        // A member without a leader is refused too, because the rest of its ensemble may still be running.
         None if context.config.is_distributed() => {
             let message = "this server is an ensemble member, and all members must be restored together: run \
                     `menagerie restore FILE --server URL,URL,...`";
@@ -74,7 +74,8 @@ fn restore(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpRes
     Ok(response)
 }
 
-/// Reports the server's members, epoch and state, with which the client plans a restore and waits for its end.
+/// Reports the membership, epoch, last zxid and serving state. `menagerie restore` uses them to plan a restore and to
+/// wait until it has finished.
 fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
     let is_member = context.config.is_distributed();
     let is_serving = !is_member || *context.roles.borrow() != ZabRole::Looking;
@@ -114,13 +115,15 @@ fn abort(context: &ServerContext, _: &mut HttpRequest) -> Result<HttpResponse, A
     Ok(success("restore", &json!({})))
 }
 
-/// Receives the backup and makes it the start of a new history. Also returns the response that describes it.
+/// Receives the uploaded backup and gives it a last zxid in a new epoch. Returns the backup and the success response.
+/// The server's state does not change yet.
 fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup, HttpResponse), AdminError> {
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
     let epochs_ahead = parameter(request, "epochs_ahead", RestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
     let backup_zxid = backup.tree.last_zxid();
-    // The new history must start above this server's epoch. The client detects members that arrive at different zxids.
+    // The restored state needs an epoch above this server's. If members choose different epochs, `menagerie restore`
+    // detects that from the zxids in their responses.
     let epochs_ahead = epochs_ahead.max(highest_epoch(context)?.saturating_add(1).saturating_sub(backup_zxid.epoch()));
     backup
         .start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })

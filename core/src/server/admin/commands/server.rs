@@ -89,7 +89,7 @@ pub(super) fn monitor(context: &ServerContext) -> Value {
     lines.map(|(name, value)| (name, value.parse().map_or_else(|_| value.into(), Value::Number))).collect()
 }
 
-/// Returns the member report as the super user sees it.
+/// Returns this server's `MemberReport` (role, load, heaviest clients and paths), with nothing hidden.
 pub(super) fn report(context: &ServerContext) -> AdminResult {
     let report = monitor::report::build(context, &context.shared.tree(), &[Id::new("super", "")], true);
     serde_json::to_value(report).map_err(AdminError::failed)

@@ -133,7 +133,7 @@ fn exact_state(context: &ServerContext) -> Result<Backup, AdminError> {
     Ok(backup)
 }
 
-/// Streams `file` to the response body until the file ends or the client disconnects.
+/// Sends `file`, which is `bytes` long, to the response body in chunks. Stops early if the client disconnects.
 fn send(file: &File, bytes: u64, chunks: &mpsc::Sender<io::Result<Bytes>>, guard: BackupTransferGuard) {
     let send_chunk = || {
         let mut chunk = Vec::new();

@@ -18,9 +18,9 @@ pub(super) enum CommandPrecondition {
     Nothing,
     /// The server must be serving clients.
     Serving,
-    /// The server must be serving, and the caller must be the super user, because the command exposes session ids or
-    /// paths, or changes state. Any caller is accepted if it could send this equivalent four-letter word to a client
-    /// port, and the `Host` header names this server.
+    /// For a command that exposes session ids or paths, or changes state. The server must be serving. The caller must
+    /// be the super user, unless it could send this four-letter word to a client port and the `Host` header names this
+    /// server.
     WhitelistedWord(&'static str),
     SuperUser,
 }

@@ -32,7 +32,7 @@ pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse
         "end-session" | "move-leader" | "snapshot" | "limit" | "unlimit" => {
             request.check_writable()?;
             request.check_token()?;
-            // `run` checks for the super user, so that a refusal is audited too.
+            // `actions::run` checks for the super user, so that a refusal is audited too.
             let caller = OperatorActionCaller { ids: request.ids.clone(), ip: request.peer.address.ip(), session: 0 };
             let outcome = actions::run(&request.context, caller, operator_action(request)?).await;
             Ok(pages::action_done(request, &outcome.map_err(ConsoleError::Action)?))
@@ -52,14 +52,14 @@ async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> 
     let user = request.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
     let identities =
         authenticate(request, scheme, user, password).ok_or(ConsoleError::BadCredentials).and_then(|ids| {
-            // A login that opens no page is a failure, also in the audit log.
+            // Valid credentials that give no access to the console count as a failed login, also in the audit log.
             match request.check_identities(&[ids.as_slice(), &request.peer.ids[..]].concat()) {
                 Ok(()) => Ok(ids),
                 Err(ConsoleError::LoginRequired) => Err(ConsoleError::InsufficientLogin),
                 Err(error) => Err(error),
             }
         });
-    // A colon in the field for the user name suggests that a password follows it.
+    // Keep passwords out of the logs: the user may have typed `user:password` into the name field.
     let user = if scheme == "x509" { user } else { user.split(':').next().unwrap_or_default() };
     let result = if identities.is_ok() {
         audit::AuditOutcome::Success
@@ -76,7 +76,7 @@ async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> 
         tracing::warn!(remote = %request.peer.address, user, %reason, "console login failed");
     }
     context.registry.failed_logins.record_and_wait(remote_ip, identities.is_err()).await;
-    // Counted after the wait, because anyone can read the metric and would learn the outcome from it.
+    // Count the failure only after the delay. The metric is public, and would otherwise reveal the outcome early.
     context.metrics.auth_failed.add(u64::from(identities.is_err()));
     let login = request.console.logins.open(identities?, remote_ip, context.clock.monotonic_ms())?;
     if let Some(earlier) = &request.login {

@@ -28,7 +28,7 @@ pub(super) enum PageAnchor<'a> {
 pub(super) struct ChildPage {
     /// The names on this page, sorted.
     pub(super) names: Vec<String>,
-    /// Number of names that match the filter. `skipped` of them come before this page.
+    /// Number of names that match the filter, on all pages. `skipped` of them come before this page.
     pub(super) matching: usize,
     pub(super) skipped: usize,
 }
@@ -64,7 +64,8 @@ pub(super) fn page(
     Ok(listing)
 }
 
-/// Passes the child names of `path` to `on_batch` in batches, from last to first.
+/// Passes the child names of `path` to `on_batch` in batches, starting at the end of the unsorted child list. Holds the
+/// tree lock during each call.
 ///
 /// A deletion moves the last child into the freed slot, so a child that exists throughout is never missed, but may be
 /// reported twice.

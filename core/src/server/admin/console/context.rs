@@ -61,11 +61,12 @@ impl ConsoleRequest {
         }
     }
 
-    /// Rejects users that the client ports would reject.
+    /// Checks that the user may use the console. If the client ports would reject the user, so does the console.
     ///
-    /// Client certificates or a loopback address may be the tree's only protection. A verified identity is then
-    /// required, and also if the console is on the network without `console.anonymous`. `digest` does not qualify,
-    /// because any password is accepted.
+    /// A verified identity (SASL, a certificate or the super user) is required in two cases. First, if the client ports
+    /// are less open than the HTTP port, because they need certificates or listen only on loopback. Second, if the HTTP
+    /// port is not on loopback and `console.anonymous` is off. A `digest` identity is not verified, because that scheme
+    /// accepts any password.
     pub(super) fn check_access(&self) -> Result<(), ConsoleError> {
         self.check_identities(&self.ids)
     }
@@ -109,7 +110,7 @@ impl ConsoleRequest {
     }
 
     /// Checks that the user may see the data of the four-letter word `word`: the word must be whitelisted, or the user
-    /// must be the super user. Session ids are restricted, because one may be enough to resume the session.
+    /// must be the super user. Such data includes session ids, and an id may be enough to resume its session.
     pub(super) fn check_whitelisted(&self, word: &'static str) -> Result<(), ConsoleError> {
         let is_allowed = self.is_super() || self.context.config.four_letter_words.allows(word);
         if is_allowed { Ok(()) } else { Err(ConsoleError::NotWhitelisted(word)) }
@@ -126,8 +127,8 @@ impl ConsoleRequest {
         if self.permits(node.acl(), Perms::READ) { Ok(f(node)) } else { Err(ConsoleError::Unreadable(path.to_owned())) }
     }
 
-    /// Returns true if a list may show `path`: the user could reach and read it by descending from `top`, and the path
-    /// is within the length and depth limits.
+    /// Returns true if a list may show `path`. The path must be at or below `top`, and within the length and depth
+    /// limits. The user must be able to read every existing znode from `top` down to `path`.
     pub(super) fn is_reachable(&self, top: &str, path: &str) -> bool {
         let is_below =
             top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

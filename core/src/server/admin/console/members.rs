@@ -1,8 +1,8 @@
 //! Queries the other members for their activity and their clients, and answers their queries.
 //!
-//! Menagerie members are asked through [`PeerReportExchange`]. ZooKeeper members are asked with four-letter words on
-//! their plaintext client port. All users share the cached results, so these ignore ACLs and each page must filter
-//! them.
+//! Menagerie members are asked through [`PeerReportExchange`]. ZooKeeper members, and members for which that exchange
+//! fails without a timeout, are sent four-letter words on their plaintext client port. All users share the cached
+//! results, so these ignore ACLs and each page must filter them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,12 +28,13 @@ const STATUS_MAX_AGE_MS: u64 = 500;
 const SESSIONS_MAX_AGE_MS: u64 = 5000;
 /// Request rates are computed from two samples of the connections that are at most this far apart.
 const MAX_SAMPLE_DISTANCE_MS: u64 = 30_000;
-/// The pause between the two samples if there is no earlier one.
+/// The time between the two samples of the connections that a page takes if it needs request rates and has no recent
+/// sample.
 const FIRST_SAMPLE_DISTANCE: Duration = Duration::from_secs(1);
 
-/// The topic of a [`MemberReport`] in JSON.
+/// The name under which one member asks another for its [`MemberReport`], encoded as JSON.
 const ACTIVITY_TOPIC: &str = "activity";
-/// The topic of the output of `cons`.
+/// The name under which one member asks another for its `cons` output.
 const CONNECTIONS_TOPIC: &str = "connections";
 
 /// The result of querying a member.
@@ -84,7 +85,8 @@ enum MemberAnswer {
 }
 
 impl MemberQueryCache {
-    /// Creates the cache, and starts answering the other members. That needs no HTTP port on this member.
+    /// Creates the cache, and starts answering the other members' queries. These do not use the HTTP port, so they are
+    /// answered even if this member has none.
     pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerReportExchange>) -> Self {
         let (context, runtime) = (Arc::downgrade(context), tokio::runtime::Handle::current());
         let source = move |topic: &str| {
@@ -125,7 +127,8 @@ impl MemberQueryCache {
         cache.0.clone()
     }
 
-    /// Returns the connections of all members. With `needs_rates`, samples them twice if there is no recent sample.
+    /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a
+    /// second apart, if there is no recent sample to compare with.
     pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<SessionSamples> {
         let mut cache = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = match cache.take() {
@@ -168,7 +171,8 @@ impl MemberQueryCache {
         Arc::new(SessionSamples { by_session, at_ms, has_rates: previous.is_some() })
     }
 
-    /// Asks the other members in `own` for the report on `topic`, or else for the four-letter word `word`.
+    /// Asks each other member listed in the report `own` for its data on `topic`. If that fails without a timeout,
+    /// sends the four-letter word `word` to the member's plaintext client port, if known. Blocks until all queries end.
     fn query_others(
         &self,
         own: &MemberReport,

@@ -34,7 +34,7 @@ use crate::server::ServerContext;
 use crate::server::quorum::PeerReportExchange;
 use params::RequestParams;
 
-/// Maximum number of concurrent renders, and separately of concurrent writes. Further requests wait.
+/// Maximum number of concurrent renders, and separately of concurrent znode writes. Further requests wait.
 const MAX_CONCURRENCY: usize = 2;
 /// Maximum size of a form without znode data, in bytes.
 const MAX_SHORT_FORM_BYTES: usize = 16 << 10;

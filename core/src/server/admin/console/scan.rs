@@ -16,7 +16,8 @@ use crate::wire::quota::{self, QuotaNode};
 
 /// Znodes visited per acquisition of the tree lock, which blocks writers.
 const BATCH_SIZE: usize = 256;
-/// A scan is cached for this multiple of its duration, and at least one second, so scanning uses at most 5 % of a core.
+/// A scan is cached for this multiple of its duration, and for at least one second. Scanning therefore uses at most 5 %
+/// of a core.
 const CACHE_TIME_FACTOR: u64 = 19;
 /// Maximum number of recipes, and of quotas, that a scan records.
 pub(super) const MAX_RESULTS: usize = 10_000;
@@ -60,7 +61,8 @@ impl TreeScanCache {
     }
 }
 
-/// Scans the tree. Returns `None` if a snapshot from the leader replaced the tree during the scan.
+/// Scans the tree. Returns `None` if a snapshot from the leader replaced the tree during the scan. The result is
+/// incomplete if the server stops meanwhile.
 fn walk(context: &ServerContext) -> Option<TreeScanResult> {
     let mut scanner = TreeScanner::default();
     scanner.scan.at_ms = context.clock.now().wall_ms;
@@ -169,7 +171,7 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
     }
     let has_only_leases = |semaphore: NodeRef<'_>| semaphore.children().take(SAMPLE_CHILDREN).all(is_kazoo_lease);
     if kazoo_semaphore_path(path).and_then(|semaphore| tree.node(semaphore)).is_some_and(has_only_leases) {
-        // These are the waiters of a semaphore, and are shown with it.
+        // The children of this znode are the waiters of a Kazoo semaphore, and are shown with that semaphore.
         return None;
     }
     if has_only_leases(node) && tree.node(&format!("{path}{KAZOO_SEMAPHORE_SUFFIX}")).is_some() {

@@ -86,7 +86,7 @@ impl<'a> InProcessConnection<'a> {
         }
     }
 
-    /// Sends a request and returns the reply without its length prefix.
+    /// Sends a request and returns the reply without its length prefix, or `None` on a timeout or a closed connection.
     async fn request(&self, session: i64, xid: i32, op: OpCode, body: Bytes) -> Option<Bytes> {
         let context = &self.console_request.context;
         let requests = vec![ReplicaRequest {

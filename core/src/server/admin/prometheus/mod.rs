@@ -21,7 +21,8 @@ pub(super) struct PrometheusExporter {
     /// Server start time, in seconds since the Unix epoch.
     started_s: u64,
     windows: Mutex<BTreeMap<&'static str, QuantileWindow>>,
-    /// The windows of the summaries that have the label `key`, by name and key.
+    /// The quantile windows of the per-namespace and per-follower summaries, by metric name and value of the `key`
+    /// label.
     keyed_windows: Mutex<BTreeMap<(&'static str, String), QuantileWindow>>,
 }
 

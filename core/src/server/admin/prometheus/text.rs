@@ -64,7 +64,8 @@ impl PrometheusEncoder {
         self.summary_series(name, None, quantiles, recent, all);
     }
 
-    /// Writes one series of a summary whose family has been written. `key` must need no escaping.
+    /// Writes one series of a summary. Call `family` first, to write the `HELP` and `TYPE` lines. `key` is the value of
+    /// the `key` label, and must need no escaping.
     pub(super) fn summary_series(
         &mut self,
         name: &str,

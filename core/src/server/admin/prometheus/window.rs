@@ -1,5 +1,5 @@
-//! A sliding window over a cumulative distribution. Scrapes store the earlier counts, so recording a sample costs
-//! nothing extra.
+//! A sliding time window over a cumulative histogram. Scrapes save the bucket counts and later subtract them, so the
+//! window adds no cost to recording a sample.
 
 use std::collections::VecDeque;
 

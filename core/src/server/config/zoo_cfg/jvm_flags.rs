@@ -9,7 +9,7 @@ pub(super) const NO_LINE: usize = 0;
 /// The origin shown in messages about a setting that came from a flag.
 pub(super) const ORIGIN: &str = "JVMFLAGS";
 
-/// Key prefixes that ZooKeeper reads only from `zoo.cfg`.
+/// Key prefixes that are ignored in JVM flags. ZooKeeper reads most of these keys only from `zoo.cfg`.
 const FILE_ONLY_KEYS: &[&str] = &[
     "autopurge.",
     "clientPort",

@@ -154,7 +154,7 @@ const ROLES: [(&str, MemberRole); 2] = [("participant", MemberRole::Participant)
 const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format would be treated as ephemeral \
     and deleted; delete them and disable this setting in ZooKeeper before this server gets the data";
 
-// Error texts for the other features whose absence would cost availability or confidentiality.
+// Error texts for settings that Menagerie refuses, because ignoring them would cost availability or confidentiality.
 const NO_CANONICALIZATION: &str = "false, because host names are not canonicalized, so members could not log in to \
     each other; write the names in the server.N lines as they appear in the principals";
 const NO_OBSERVER_MASTER: &str = "this key to be absent, because Menagerie's followers do not serve observers; \

@@ -168,7 +168,7 @@ pub(super) fn put<T>(field: &mut T, value: Result<T, InvalidConfigValue>) -> Res
     Ok(())
 }
 
-/// Parses a limit where zero or less means unlimited.
+/// Parses a limit. Returns `None` for zero or less, which means unlimited or not set, depending on the key.
 pub(super) fn optional_limit(value: RawConfigValue<'_>) -> Result<Option<u32>, InvalidConfigValue> {
     Ok(Some(value.int_raised_to(0)?).filter(|&limit| limit > 0))
 }

@@ -21,10 +21,10 @@ pub(crate) use server::srvr;
 /// The `stmk` command, which is followed by an eight-byte trace mask.
 pub(crate) const SET_TRACE_MASK: [u8; 4] = *b"stmk";
 
-/// The response of a member that is not serving, because it has no leader and is not in read-only mode.
+/// The response of a member that is not serving: it has no leader and is not in read-only mode, or its tree is stale.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The commands that are answered even if the member is not serving.
+/// The commands that are answered even if the member is not serving. The whitelist still applies.
 const ANSWERED_ALWAYS: [&str; 5] = ["ruok", "isro", "envi", "gtmk", "stmk"];
 
 /// The commands whose output grows with the number of watches, sessions or ephemeral znodes.

@@ -39,7 +39,7 @@ pub(super) fn summary(context: &ServerContext) -> String {
     )
 }
 
-/// Returns the log of tree digests, for comparing two servers.
+/// Returns the log of tree digests, for comparing two servers. The output is empty if `digest.enabled` is off.
 pub(super) fn hash(context: &ServerContext) -> String {
     if !context.config.digest_enabled {
         return String::new();

@@ -1,4 +1,5 @@
-//! The `wchs`, `wchp` and `wchc` commands, which list watches. As in ZooKeeper, they show only data watches.
+//! The `wchs`, `wchp` and `wchc` commands, which list watches. As in ZooKeeper, they show data watches, including
+//! persistent and recursive ones, but no child watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

@@ -66,7 +66,8 @@ impl AuditLog {
         }
     }
 
-    /// Queues a record for an action of the server itself, attributed to the OS user it runs as.
+    /// Queues a record for an action of the server itself, attributed to the OS user it runs as. `change` can add
+    /// fields to the record.
     pub(crate) fn log_server_event(
         &self,
         operation: &'static str,

@@ -1,8 +1,9 @@
 //! Counts and samples the messages of client connections.
 //!
 //! A message that is not sampled costs a few additions and one random number. A sample takes a lock and copies the
-//! path. The sampling rate follows the load, so that there are at most a few hundred samples per second and class, and
-//! every message is a sample below that rate. A sample weighs as much as the messages that it stands for.
+//! path. The sampling rate follows the load, and aims at no more than `TARGET_SAMPLES` per second for each class of
+//! messages (reads, writes, watch events and changes that fire watches). Under lighter load, every message is sampled.
+//! The weight of a sample is the number of messages that it stands for.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -20,12 +21,12 @@ const OPERATIONS: usize = TrackedOperation::ALL.len();
 const CLASSES: usize = ActivitySamplingClass::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
-/// After this many samples of a class, its sampling rate drops by `BURST_SHIFT` bits without waiting for the next
-/// second.
+/// After each `BURST_SAMPLES` samples of a class within one second, its sampling rate is divided by `2^BURST_SHIFT` at
+/// once.
 const BURST_SAMPLES: usize = 1024;
 const BURST_SHIFT: u32 = 3;
 const MAX_SHIFT: u32 = 30;
-/// Limit on the buffered samples of a class. It is reached only if nothing takes them.
+/// Limit on the buffered samples of a class. It is reached only if `take_samples` is no longer called.
 const MAX_SAMPLES: usize = 12 * BURST_SAMPLES;
 /// Above this size, the chance that a message is sampled grows with its size. A rare large message would otherwise make
 /// the estimate of bytes erratic.
@@ -33,7 +34,8 @@ const LARGE_MESSAGE_BYTES: usize = 1024;
 /// Limit on the length of an identity's name, in characters.
 const MAX_NAME_CHARS: usize = 128;
 
-/// The server-wide state of tracking. The default is disabled.
+/// The server-wide counters and samples from which heavy clients, hot paths and slow requests are found. The default
+/// value has tracking disabled.
 #[derive(Debug, Default)]
 pub(crate) struct ActivityTracker {
     settings: ActivitySamplingSettings,
@@ -47,12 +49,13 @@ pub(crate) struct ActivityTracker {
     published: Mutex<Arc<MemberReport>>,
 }
 
-/// The values that every message reads. They have their own cache line, because the counters change all the time.
+/// The settings that are read for every message. They have their own cache line, so that the frequent writes to the
+/// counters do not invalidate it.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct ActivitySamplingSettings {
     is_enabled: bool,
-    /// `u64::MAX` if the slow-request log is off.
+    /// The latency from which a request is slow. `u64::MAX` if the slow-request log is off.
     slow_threshold_ms: u64,
     /// For each class, one in `2^shift` small messages is sampled.
     shifts: [AtomicU32; CLASSES],
@@ -192,7 +195,8 @@ impl ActivityTracker {
         self.timeline.reset_metrics();
     }
 
-    /// Returns the weight of a message if it is sampled. Each significant bit of `size` doubles the chance.
+    /// Decides whether to sample a message, and returns the sample's weight if so. Each significant bit of `size`
+    /// doubles the chance.
     #[inline]
     fn draw(&self, class: ActivitySamplingClass, size: usize, random: u32) -> Option<u64> {
         let shift = self.settings.shifts[class as usize].load(Ordering::Relaxed);
@@ -272,9 +276,10 @@ impl TrackedClientMessage<'_> {
     }
 }
 
-/// The counts of one connection's iteration, which are added to the [`ActivityTracker`] when it ends.
+/// The message counts of one connection since the last `flush`, which adds them to the [`ActivityTracker`].
 ///
-/// Each message is sampled independently, so it does not matter that an idle connection drops its batch.
+/// Each message is sampled independently of earlier ones, so an idle connection can drop its flushed batch without
+/// biasing the samples.
 #[derive(Debug, Default)]
 pub(crate) struct ActivityBatch {
     random: fastrand::Rng,

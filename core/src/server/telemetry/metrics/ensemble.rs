@@ -94,7 +94,7 @@ pub(crate) struct EnsembleMetricsRecorder {
     /// The time at which the last election started or ended.
     phase_since_ms: u64,
     role_since_ms: u64,
-    /// For each iteration with uncommitted proposals: its last proposed zxid and its start time.
+    /// For each event-loop iteration whose proposals are not all committed: its last proposed zxid and its start time.
     in_flight: VecDeque<(Zxid, u64)>,
 }
 

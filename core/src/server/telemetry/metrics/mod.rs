@@ -98,7 +98,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) ensemble: EnsembleMetrics,
     pub(crate) backups: BackupMetrics,
     pub(crate) scrub: ScrubMetrics,
-    /// Duration of each event-loop iteration, and the amount of work done in it.
+    /// Duration of each event-loop iteration, and the work done in it, in the units of `Replica::work_done`.
     pub(crate) iteration_time: AtomicSummary,
     pub(crate) iteration_work: AtomicSummary,
     pub(crate) snapshot_time: Histogram,
@@ -122,10 +122,10 @@ pub(crate) struct ServerMetrics {
     pub(crate) in_log_write: BusyTimer,
 }
 
-/// The results of scrubbing since startup. `srst` does not reset them.
+/// The results of scrubbing (the periodic verification of the data files) since startup. `srst` does not reset them.
 #[derive(Debug, Default)]
 pub(crate) struct ScrubMetrics {
-    /// Passes after which the files were intact.
+    /// Completed passes over the data files that left no damage unrepaired.
     pub(crate) passes: AtomicCounter,
     pub(crate) bytes: AtomicCounter,
     pub(crate) damage_found: AtomicCounter,
@@ -141,7 +141,7 @@ impl ServerMetrics {
         (total_bytes > 0).then(|| (self.disk_free_bytes.load(Ordering::Relaxed), total_bytes))
     }
 
-    /// Resets all metrics except gauges.
+    /// Resets the metrics for `srst`. Gauges, the scrub results and `unrecoverable_errors` keep their values.
     pub(crate) fn reset(&self) {
         for counter in self.counters() {
             counter.reset();

@@ -11,7 +11,7 @@ pub(crate) const OTHER_NAMESPACES: &str = "_other";
 /// Limit on the namespaces that have their own entry.
 pub(crate) const MAX_NAMESPACES: usize = 50;
 const MAX_NAME_BYTES: usize = 64;
-/// A namespace without traffic for this long gives up its entry.
+/// The entry of a namespace is removed after this time without traffic.
 const IDLE_TIMEOUT_MS: u64 = 10 * 60_000;
 
 /// The traffic of one namespace. The histograms hold the size of each request with its reply, in bytes.
@@ -29,8 +29,8 @@ type NamespaceEntries = BTreeMap<String, (Arc<NamespaceMetrics>, u64)>;
 pub(crate) struct NamespaceTable(Mutex<NamespaceEntries>);
 
 impl NamespaceTable {
-    /// Records `weight` messages of `bytes` bytes in the namespace `name`. `may_name` decides whether a new namespace
-    /// gets its own entry, if one is free.
+    /// Records `weight` messages of `bytes` bytes in the namespace `name`. A new namespace gets its own entry if the
+    /// table has room and `may_name` returns true. Otherwise it is counted under `OTHER_NAMESPACES`.
     pub(crate) fn record(
         &self,
         name: &str,

@@ -4,7 +4,7 @@ use crate::inspect::activity::WATCH_EVENT_OP;
 use crate::wire::proto::EXTENSIONS_PATH;
 use crate::wire::{OpCode, path};
 
-/// Limits on a tracked path. A longer or deeper path counts for its ancestor.
+/// Limits on a tracked path. The traffic of a longer or deeper path is attributed to an ancestor within the limits.
 const MAX_PATH_BYTES: usize = 256;
 const MAX_PATH_DEPTH: usize = 16;
 /// Offset of the first path in a multi record, after the first operation's header.
@@ -37,7 +37,7 @@ macro_rules! operations {
                 [$($name,)*][self as usize]
             }
 
-            /// Returns `None` for the operations that are counted but never sampled.
+            /// Returns the sampling class, or `None` for the operations that are counted but never sampled.
             pub(crate) fn class(self) -> Option<ActivitySamplingClass> {
                 const CLASSES: &[Option<ActivitySamplingClass>] = &[$($class,)*];
                 CLASSES[self as usize]
@@ -113,7 +113,9 @@ impl From<OpCode> for TrackedOperation {
 }
 
 impl TrackedOperation {
-    /// Returns the path in `record`, which is a request without its header, or a watch event frame.
+    /// Returns the path in `record`, which is a request without its header, or a watch event frame. For a multi, that
+    /// is its first path. Returns `None` if the operation has no tracked path, the record is malformed, or the path
+    /// starts with `EXTENSIONS_PATH`.
     pub(super) fn path_in(self, record: &[u8]) -> Option<TrackedPath> {
         let (length, rest) = record.get(self.path_offset()?..)?.split_first_chunk::<4>()?;
         let path = rest.get(..usize::try_from(i32::from_be_bytes(*length)).ok()?)?;

@@ -15,7 +15,8 @@ use crate::wire::jute::{Decode, JuteReader};
 use crate::wire::txn::TxnHeader;
 use crate::zab::{LearnerProgress, ServerId, ZabPeer, ZabRole};
 
-/// Limit on the records per stage. There is at most one per millisecond, so they cover at least eight seconds.
+/// Limit on the records per stage (proposed, durable, committed). A stage gets at most one record per millisecond, so a
+/// full list covers at least eight seconds.
 const MAX_MARKS: usize = 8192;
 
 #[derive(Debug, Default)]
@@ -42,7 +43,8 @@ struct WriteTimelineState {
 struct LearnerLagTracker {
     progress: LearnerProgress,
     ack_latency: Arc<Histogram>,
-    /// Whether the current iteration has seen the learner.
+    /// Whether the current call of `record_learners` has seen the learner. That call removes the learners it has not
+    /// seen.
     is_connected: bool,
 }
 
@@ -63,7 +65,8 @@ impl WriteStageTimestamps {
         self.marks.back().map_or(self.forgotten, |(zxid, _)| *zxid)
     }
 
-    /// Returns whether `zxid` is new.
+    /// Records that the stage reached `zxid` at `now_ms`. Returns false, and records nothing, if it had already reached
+    /// it.
     fn advance(&mut self, zxid: Zxid, now_ms: u64) -> bool {
         if zxid <= self.last() {
             return false;
@@ -92,7 +95,8 @@ impl WriteStageTimestamps {
 impl WriteTimeline {
     /// Records the progress of an event-loop iteration that ran from `began_ms` to `ended_ms`.
     ///
-    /// Commits are handled first in an iteration, and proposals leave at its end.
+    /// Commits get the time `began_ms`, because an iteration handles them first. Proposals get `ended_ms`, because they
+    /// are sent at its end.
     pub(crate) fn record_iteration(
         &self,
         (peer, role, applied): (&ZabPeer, ZabRole, Zxid),
@@ -134,7 +138,8 @@ impl WriteTimeline {
         self.lock().durable.advance(zxid, now_ms);
     }
 
-    /// Splits the latency of a write whose reply has the zxid `zxid`. Returns `None` if its times are not known.
+    /// Splits the latency of a write into queue, fsync, quorum and apply time. `zxid` is the zxid in its reply. Returns
+    /// `None` if the times of that transaction are not known.
     pub(crate) fn split(
         &self,
         zxid: Zxid,
@@ -146,7 +151,7 @@ impl WriteTimeline {
         let (proposed, durable) = (state.proposed.time_of(zxid)?, state.durable.time_of(zxid));
         let committed = if is_standalone { durable? } else { state.committed.time_of(zxid)? };
         if committed < received_ms {
-            // The write was rejected without a transaction, so it only waited for its turn.
+            // The write was rejected without a transaction, so all of its latency is queue time.
             return Some(LatencySplit { queue_ms: replied_ms - received_ms, ..LatencySplit::default() });
         }
         let proposed = proposed.clamp(received_ms, replied_ms);

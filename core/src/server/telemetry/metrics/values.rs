@@ -161,7 +161,8 @@ impl Histogram {
     }
 }
 
-/// Returns the `n`th smallest sample (1-based) in a histogram, or 0 if there is none.
+/// Returns the `n`th smallest sample (1-based) in the bucket `counts`, rounded down to the lower bound of its bucket.
+/// Returns 0 if there is no such sample.
 pub(crate) fn nth_sample(counts: &[u64], n: u64) -> u64 {
     let mut seen = 0;
     let found = counts.iter().position(|count| {

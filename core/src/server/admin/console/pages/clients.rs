@@ -22,7 +22,8 @@ impl ClientLocations {
         Self::new(request, false)
     }
 
-    /// Like [`Self::of`], but makes sure that the samples have request rates, which may take a second.
+    /// Looks up the member and address of each session's client, and its request rate. Unlike [`Self::of`], this may
+    /// block for a second to take another sample.
     pub(super) fn with_rates(request: &ConsoleRequest) -> Self {
         Self::new(request, true)
     }

@@ -21,7 +21,8 @@ pub(super) fn number(value: impl Display) -> String {
     digits
 }
 
-/// Formats a measured value with at least two significant digits down to 0.1, such as `0.25`, `7.5` or `1,200`.
+/// Formats a measured value with up to two decimals below 1, up to one below 10, and none from there on: `0.25`, `7.5`,
+/// `1,200`.
 pub(super) fn decimal(value: f64) -> String {
     let scale = if value < 1.0 { 100.0 } else { 10.0 };
     if value < 10.0 { ((value * scale).round() / scale).to_string() } else { number(value.round()) }
@@ -50,7 +51,7 @@ pub(super) fn ago(request: &ConsoleRequest, at_ms: i64) -> Markup {
     }
 }
 
-/// Renders a link to `page` for the znode at `path`.
+/// Renders a link to `page` for the znode at `path`. If the path is too long for the console, the link has no target.
 pub(super) fn path_link(page: &str, path: &str, label: &str) -> Markup {
     html! {
         a.path href=[(path.len() <= MAX_PATH_BYTES).then(|| link(page, &[("path", path)]))] { (shorten(label, 200)) }

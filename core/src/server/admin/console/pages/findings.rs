@@ -13,7 +13,7 @@ use crate::server::admin::console::members::MemberStatus;
 use crate::server::admin::console::params::link;
 
 pub(super) fn card(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
-    // Reports do not mention damage, but this member learns from the election which members have lost data.
+    // A `MemberReport` does not say whether data was lost, but this member learns that from the election.
     let knows_of_damage = request.context.damage_explanation().is_some();
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
     let findings = diagnose(&observations.collect::<Vec<_>>());

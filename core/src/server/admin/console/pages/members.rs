@@ -16,7 +16,8 @@ pub(super) struct MemberView {
     pub(super) position: usize,
     pub(super) is_this: bool,
     pub(super) status: MemberStatus,
-    /// The number of transactions by which the member is behind the leader.
+    /// The number of transactions by which the member is behind the leader. `None` if no leader answered, or if the
+    /// member's progress is unknown.
     pub(super) lag_txns: Option<u64>,
 }
 
@@ -36,7 +37,8 @@ pub(super) fn all(request: &ConsoleRequest) -> Vec<MemberView> {
     let learners: Vec<LearnerLag> =
         leader.and_then(MemberView::report).map(|report| report.learners.clone()).unwrap_or_default();
     for member in &mut members {
-        // The leader's own count is exact. Zxids are sampled a moment apart.
+        // Prefer the lag that the leader reports. The difference of the zxids is less exact, because the members read
+        // them at different times.
         let counted = learners.iter().find(|learner| learner.id == member.id && learner.is_synced);
         let by_zxid = leader_zxid.zip(member.zxid()).map(|(leader_zxid, own)| lag(leader_zxid, own));
         member.lag_txns = counted.map(|learner| learner.lag_txns).or(by_zxid);

@@ -105,7 +105,7 @@ fn move_leader(request: &ConsoleRequest) -> Markup {
 }
 
 fn limit(request: &ConsoleRequest) -> Markup {
-    // As in the other forms, a link from another site cannot choose the value.
+    // Prefill the rate only if the request has the CSRF token, so that a link from another site cannot choose it.
     let per_second = request.check_token().ok().and(request.params.get("rate"));
     html! {
         label {

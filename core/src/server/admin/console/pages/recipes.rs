@@ -22,7 +22,7 @@ use crate::server::admin::console::scan::MAX_RESULTS;
 const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
-/// The order of the counts on a page.
+/// The order in which a recipe's entry counts, one per role, are shown.
 const ROLE_ORDER: [RecipeRole; 17] = {
     use RecipeRole::{
         Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Interrupted, Leads, Member, Missed, Next,
@@ -155,7 +155,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             @if let Some(holder) = holder(&detected) {
                 (fact(if holder.role == RecipeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
                 (fact("Requested", ago(request, holder.stat.ctime)))
-                // Each run of a schedule has a token of its own.
+                // A schedule has no single fencing token, because each run gets its own.
                 @if detected.recipe != RecipeKind::Schedule { (fact("Fencing token", holder.stat.czxid.0)) }
             }
             @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeRole::Waits).map(|entry| entry.stat.ctime).min() {
@@ -216,7 +216,7 @@ fn counts(detected: &DetectedRecipe) -> Markup {
     }
 }
 
-/// Returns the badge colour and the label shown after a count.
+/// Returns the CSS class of the badge for `role`, and the label that follows the number of entries with that role.
 fn style(role: RecipeRole) -> (&'static str, &'static str) {
     match role {
         RecipeRole::Holds => ("good", "holding"),

@@ -85,8 +85,8 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
     let timeout_ms = *session_timeouts(request).get(&session).ok_or_else(missing)?;
     let (all, paths) = ephemeral_paths(request, session);
-    // The whitelist applies only if the user can read none of the session's ephemeral znodes, because the `Stat` of
-    // such a znode already reveals the session id.
+    // Require `cons` in the whitelist only if the page lists none of the session's ephemeral znodes. If the user can
+    // read one, its `Stat` already reveals the session id.
     if paths.is_empty() {
         request.check_whitelisted("cons")?;
     }
@@ -146,7 +146,8 @@ fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
     }
 }
 
-/// Returns the number of ephemeral znodes that a session owns, and the paths to list.
+/// Returns the number of ephemeral znodes that a session owns, and up to `MAX_LISTED` of their paths, sorted. Paths
+/// that the user may not see are left out.
 fn ephemeral_paths(request: &ConsoleRequest, session: i64) -> (usize, Vec<String>) {
     let (all, mut paths) = {
         let tree = request.context.shared.tree();

@@ -8,7 +8,8 @@ use crate::server::admin::console::context::ConsoleRequest;
 
 type RowFn<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
 
-/// Returns a row's sort key in one column. Numbers sort descending at first, and text ascending.
+/// A function that returns a row's sort key in one column. Unless the order is reversed, numbers sort descending and
+/// text ascending.
 enum ColumnSortKey<'a, T> {
     Number(RowFn<'a, T, Option<f64>>),
     Text(RowFn<'a, T, String>),
@@ -49,7 +50,7 @@ impl<'a, T: 'a> SortableColumn<'a, T> {
 pub(super) struct SortableTable<'a, T> {
     /// The name of the query parameter that holds the order, and the `id` of the enclosing card.
     pub(super) id: &'static str,
-    /// The name of the column that sorts the table by default.
+    /// The name of the column that sorts the table by default. A leading `-` reverses the order.
     pub(super) default: &'static str,
     pub(super) columns: Vec<SortableColumn<'a, T>>,
 }
@@ -105,7 +106,8 @@ impl<T> SortableTable<'_, T> {
     }
 }
 
-/// Computes each key once, because a key may take a lock, and may change while the rows are sorted.
+/// Sorts `rows` by `key`. Each key is computed once, because `key` may take a lock, and its result may change during
+/// the sort.
 fn sort_by_keys<T, K>(rows: &mut Vec<T>, key: impl Fn(&T) -> K, compare: impl Fn(&K, &K) -> Ordering) {
     let mut keyed: Vec<(K, T)> = rows.drain(..).map(|row| (key(&row), row)).collect();
     keyed.sort_by(|(left, _), (right, _)| compare(left, right));

@@ -17,10 +17,10 @@ const HEIGHT: f64 = 200.0;
 /// Number of colours in the style sheet.
 const COLOURS: usize = 7;
 
-/// The values of one member.
+/// One line of a chart: the samples of one member.
 pub(super) struct ChartSeries {
     pub(super) label: String,
-    /// Selects the colour.
+    /// The member's position in the member list, which selects the line's colour.
     pub(super) position: usize,
     /// Each sample's age in seconds and its value, oldest first.
     pub(super) points: Vec<(f64, f64)>,
@@ -83,7 +83,8 @@ fn colour(position: usize) -> String {
     format!("series-{}", position % COLOURS)
 }
 
-/// Returns the smallest round number that is at least `max` and at least 1, and whose half is round too.
+/// Returns the top of the value axis: the smallest number that is at least `max` and at least 1, and is 1, 2, 3, 4, 6
+/// or 8 times a power of ten.
 fn axis_top(max: f64) -> f64 {
     let magnitude = 10_f64.powf(max.max(1.0).log10().floor());
     [1.0, 2.0, 3.0, 4.0, 6.0, 8.0]

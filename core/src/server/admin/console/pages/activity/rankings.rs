@@ -18,13 +18,13 @@ use crate::server::admin::console::params::link;
 
 /// Rows shown per table, after sorting.
 const MAX_ROWS: usize = 10;
-/// Older slow requests are not shown.
+/// Maximum age of the slow requests that the page lists.
 const MAX_SLOW_AGE_MS: i64 = 15 * 60 * 1000;
 
 /// A client, an identity or a path, and its traffic.
 #[derive(Default)]
 struct TrafficRow {
-    /// For a path, the client that writes it most.
+    /// The row's client or identity. In a row for a path, the path's main writer.
     client: ClientDetails,
     member: String,
     rates: TrafficRates,
@@ -140,7 +140,8 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -> 
     ranking(request, ("paths", "Paths"), first, last, merge(rows, name))
 }
 
-/// Adds up the rows with the same `key`, which come from different members. The heaviest provides the other details.
+/// Adds up the rates of the rows with the same `key`, which come from different members. The other fields come from the
+/// row with the most messages, except that a client with a known address is preferred.
 fn merge(rows: impl Iterator<Item = TrafficRow>, key: impl Fn(&TrafficRow) -> String) -> Vec<TrafficRow> {
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by(|left, right| right.rates.messages_per_s().total_cmp(&left.rates.messages_per_s()));
