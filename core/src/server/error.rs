@@ -18,7 +18,7 @@ pub enum ServerError {
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The data directory cannot be used or its files cannot be read.
+    /// The data directory cannot be used, or its files cannot be read or written.
     #[error("{error}{hint}", error = .0, hint = hint(.0))]
     Storage(#[from] storage::Error),
     /// A standalone server's files are corrupt or missing. An ensemble member gets a snapshot from the leader instead.

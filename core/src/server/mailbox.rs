@@ -17,7 +17,8 @@ use crate::zab::{self, WriteSeq};
 #[derive(Debug)]
 pub(super) struct LoopStopped;
 
-/// The sending half of the event channel. Events from one sender are processed in order.
+/// The sending half of the event channel. Client events are processed in the order of sending, and so are all other
+/// events, but the latter may overtake client events.
 #[derive(Clone)]
 pub(super) struct LoopEventSender {
     queue: Sender<LoopEvent>,
@@ -78,9 +79,10 @@ pub(crate) enum LoopEvent {
     GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),
     /// Makes the replica probe the leader now, to find out when it has caught up.
     Probe,
-    /// Passes a request from the scrub thread to the disk thread.
+    /// Passes a request to roll the log, from the scrub thread or an operator action, to the disk thread.
     Checkpoint(LogRollRequest),
-    /// Gives up leadership, if this member is the leader, and signals completion.
+    /// Begins a graceful stop: gives up leadership, if this member is the leader, and signals completion. The member
+    /// does not rejoin the ensemble afterwards.
     Resign(oneshot::Sender<()>),
     /// Blocks the event loop until the channel's sender is dropped.
     Pause(Receiver<()>),

@@ -123,15 +123,16 @@ impl Server {
 
     /// Completes when the server can no longer run, because its disk failed or one of its threads exited.
     ///
-    /// Also completes after a stop, and after a restore over HTTP. After a restore, stop the server and start it
-    /// again to load the backup. The same applies if a member finds its files damaged while it runs, or after
-    /// `menagerie accept-loss`.
+    /// Also completes after a stop, and when the server needs a restart: after a restore over HTTP, after
+    /// `menagerie accept-loss`, if a running member finds its files damaged, or if its disk fills up during a sync with
+    /// the leader. In these four cases, stop the server and start it again.
     pub async fn failed(&self) {
         self.failed.cancelled().await;
     }
 
-    /// Stops the server gracefully. A leader first resigns, waiting at most one tick for the handover. The server then
-    /// closes all connections, waits until the log and any snapshot in progress are on disk, and joins its threads.
+    /// Stops the server gracefully. A leader first resigns, waiting at most one tick for that and another for its last
+    /// packets to be sent. The server then closes all connections, waits for the queued log writes and any snapshot in
+    /// progress, and joins its threads.
     pub async fn stop(self) {
         if let Some(quorum) = &self.quorum {
             let (done, resigned) = oneshot::channel();
@@ -169,7 +170,7 @@ impl Server {
     }
 
     /// Pauses the event loop until the returned guard is dropped, simulating a process pause. The member processes and
-    /// sends no consensus messages. Reads on open connections are still served.
+    /// sends no consensus messages. Reads on open connections are still served until the tree counts as stale.
     #[doc(hidden)]
     pub fn pause(&self) -> EventLoopPauseGuard {
         let (release_tx, release_rx) = mpsc::channel();
@@ -206,7 +207,8 @@ impl std::fmt::Debug for Server {
 }
 
 /// Runs a server until `shutdown` completes or the server fails. Starts the server again after a restore over HTTP,
-/// after a running member has found damaged files, and after the operator has accepted a loss.
+/// after a running member has found damaged files or has filled its disk during a sync, and after the operator has
+/// accepted a loss.
 ///
 /// Raises the soft limit on open files of the process.
 ///

@@ -408,8 +408,8 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
     }
 }
 
-/// Starts the event loop, the log task and the disk thread, which it returns. If the event loop or the disk thread
-/// exits or panics, `failed` is cancelled, because writes can no longer be acknowledged.
+/// Starts the event loop, the log task and the disk thread, and returns the disk thread's handle. If the event loop or
+/// the disk thread exits or panics, `failed` is cancelled, because writes can no longer be acknowledged.
 fn start_write_path(
     executor: &TaskSpawner,
     (event_loop, event_receiver): (EventLoop, LoopEventReceiver),

@@ -51,7 +51,8 @@ impl DescriptorBudget {
 
     /// Returns the maximum number of connections on both client ports together.
     pub(crate) fn client_connections(self, config: &ServerConfig) -> usize {
-        // This share also covers the listeners, the runtime, name lookups and members that are added later.
+        // Descriptors reserved for data files. They also cover the listeners, the runtime, name lookups and members
+        // that are added later.
         let files = (self.limit / 8).clamp(48, 256);
         let ensemble = config.ensemble.as_ref().filter(|_| config.is_distributed());
         let members =

@@ -1,8 +1,9 @@
 //! Limits the connections of a port without letting unauthenticated peers lock others out.
 //!
-//! A connection is evictable until its peer has authenticated. A full port admits a new connection by evicting the
-//! oldest evictable connection of the source that has the most. A peer that floods a port therefore evicts only its own
-//! connections, however fast it reconnects.
+//! A connection is evictable until its peer has authenticated, if the port requires that. A full port admits a new
+//! connection by evicting the oldest evictable connection of the source that has the most. A source is an IPv4 address
+//! or an IPv6 /64 network. A peer that floods a port therefore evicts its own connections first, however fast it
+//! reconnects.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum number of evictable connections per port, which bounds their memory if descriptors are plentiful.
 const MAX_EVICTABLE: usize = 8192;
-/// Maximum number of slots that always stay available to new connections, such as probes.
+/// Upper bound on the reserved slots, which are an eighth of the port's slots. Connections that are exempt from
+/// eviction cannot fill them, so that a new connection, such as a health probe, can always get a slot.
 const MAX_RESERVED: usize = 64;
 /// How long a new connection waits for an evicted one to close.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,8 +73,8 @@ impl ConnectionSlots {
         })
     }
 
-    /// Returns an evictable slot for a connection from `address`. If the port is full, evicts a connection and waits
-    /// until it has closed. Returns `None` if that takes too long.
+    /// Returns an evictable slot for a connection from `address`. If the port is full, or has `MAX_EVICTABLE` evictable
+    /// connections, first evicts one. Returns `None` if no slot becomes free within `RELEASE_TIMEOUT`.
     pub(crate) async fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
         if self.free.available_permits() == 0 || self.lock().evictable_count >= MAX_EVICTABLE {
             self.evict(None);
@@ -86,8 +88,8 @@ impl ConnectionSlots {
         Some(ConnectionSlot { slots: Arc::clone(self), id, address, eviction, _permit: permit })
     }
 
-    /// Evicts the oldest evictable connection of `address`, or by default of the source that has the most. Returns
-    /// false if there is none.
+    /// Evicts the oldest evictable connection of `address` or, for `None`, of the source that has the most. Returns
+    /// false if there is no such connection.
     pub(crate) fn evict(&self, address: Option<IpAddr>) -> bool {
         let mut table = self.lock();
         let Some((remote, eviction)) = table.take_oldest(address) else { return false };
@@ -166,7 +168,8 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// Returns the source that `address` belongs to. An IPv6 host can usually pick any address of a /64 network.
+/// Returns the key under which connections from `address` are grouped: an IPv4 address itself, or the /64 network of an
+/// IPv6 address, because an IPv6 host can usually pick any address in that network.
 fn source_of(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,

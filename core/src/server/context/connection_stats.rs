@@ -9,7 +9,8 @@ pub(crate) struct ConnectionStats {
     pub(crate) received: u64,
     /// Number of replies and watch events sent.
     pub(crate) sent: u64,
-    /// Name of the last operation. `NA` if there was none or if it was a failed write.
+    /// Abbreviation of the last operation. `NA` if there was none, if it was a failed write, or if it has no
+    /// abbreviation.
     pub(crate) last_op: &'static str,
     /// The last non-negative client xid, or -1 if there was none.
     pub(crate) last_cxid: i32,

@@ -1,4 +1,5 @@
-//! The explanation for an ensemble member that is not serving because it, or other members, may have lost data.
+//! Explains why an ensemble member is not serving when it, or other members, may have lost data. Also restarts the
+//! member after `menagerie accept-loss`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -98,7 +98,8 @@ impl ServerContext {
         self.restored.load(Ordering::Acquire)
     }
 
-    /// Returns why this member has no leader, if the reason is that it or other members may have lost data.
+    /// Returns why this member has no leader, if the reason is that it or other members may have lost data, or that it
+    /// refuses the leader's history.
     pub(super) fn damage_explanation(&self) -> Option<String> {
         self.damage.borrow().explanation.clone()
     }
@@ -122,7 +123,8 @@ impl ServerContext {
     }
 }
 
-/// Returns the membership stored in `/zookeeper/config`, or `None` if the tree was written by a standalone server.
+/// Returns the membership stored in `/zookeeper/config`, or `None` if that znode holds no valid member list, as in a
+/// tree that a standalone server wrote.
 pub(crate) fn stored_membership(tree: &DataTree) -> Option<EnsembleConfig> {
     EnsembleConfig::from_config_data(tree.node(CONFIG_PATH)?.data()?)
 }

@@ -33,8 +33,8 @@ const MAX_QUEUED_BYTES_UNDER_PRESSURE: usize = 256 << 10;
 const MAX_TOTAL_QUEUED_BYTES: usize = 64 << 20;
 /// Estimated memory overhead per queued frame, in bytes.
 const FRAME_OVERHEAD: usize = 64;
-/// Maximum bytes of pending requests across all connections. Above it, a connection is read only while it has no
-/// pending request.
+/// Maximum bytes of pending and partially received requests across all connections. Above it, a connection takes a new
+/// request only while it has no pending one.
 const MAX_TOTAL_RECEIVED_BYTES: usize = 64 << 20;
 
 /// A message for a connection's task.
@@ -68,14 +68,15 @@ pub(crate) struct ConnectionHandle {
     pub(crate) activity_ms: AtomicU64,
     /// True while backpressure leaves the client's input unread. Its session is kept alive meanwhile.
     read_paused: AtomicBool,
-    /// Whether requests are being read. False while too many are pending, and after a four-letter word.
+    /// Whether the connection takes new requests. False while backpressure, a rate limit or an operator action pauses
+    /// it, and after a four-letter word.
     pub(crate) reading: AtomicBool,
     /// Whether the connection is blocked until the client reads its output.
     pub(crate) writing: AtomicBool,
     /// The number and total size of requests that were read but not yet answered.
     pub(crate) pending_requests: AtomicUsize,
     pub(crate) pending_bytes: AtomicUsize,
-    /// Received bytes that do not form a complete request yet.
+    /// Received bytes that have not been taken as requests yet, because a frame is incomplete or requests are paused.
     pub(crate) input_bytes: AtomicUsize,
     clock: UptimeClock,
     metrics: Arc<ServerMetrics>,
@@ -148,8 +149,8 @@ impl ConnectionHandle {
         self
     }
 
-    /// Queues a message without waking the connection's task. If that would exceed the queue limit, drops the message
-    /// and closes the connection.
+    /// Queues a message without waking the connection's task. If that would exceed the queue limit, drops this and all
+    /// later messages, and closes the connection.
     pub(crate) fn queue(&self, outgoing: OutgoingMessage) {
         if self.has_gap.load(Ordering::Relaxed) {
             return;
@@ -239,7 +240,7 @@ impl ConnectionHandle {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the client's authenticated identities.
+    /// Returns the client's identities: its IP address, and any that it has authenticated.
     pub(crate) fn ids(&self) -> Arc<[Id]> {
         let authenticated = self.ids.lock().unwrap_or_else(PoisonError::into_inner).clone();
         authenticated.unwrap_or_else(|| [Id::new("ip", self.remote.ip().to_string())].into())
@@ -352,7 +353,8 @@ impl ConnectionRegistry {
         }
     }
 
-    /// Returns all connections in the order in which they were accepted.
+    /// Returns all connections, ordered by id. Clients come first, in the order in which they were accepted. The
+    /// socketless entries of running operator actions and console writes follow.
     pub(crate) fn all(&self) -> Vec<Arc<ConnectionHandle>> {
         self.lock().sorted().map(|(_, handle)| Arc::clone(handle)).collect()
     }
@@ -387,7 +389,8 @@ impl ConnectionRegistry {
         }
     }
 
-    /// Returns the sessions with activity since the last call, each with the monotonic time of its last activity.
+    /// Returns the sessions with activity since the last call, each with the monotonic time of its last activity. A
+    /// session whose reads are paused by backpressure counts as active now.
     pub(crate) fn take_touched_sessions(&self) -> Vec<(i64, u64)> {
         let active = std::mem::take(&mut *self.lock_active());
         let (mut touched, mut read_paused) = (Vec::with_capacity(active.len()), Vec::new());

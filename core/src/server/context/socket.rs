@@ -64,7 +64,8 @@ impl ClientSocket {
         }
     }
 
-    /// Like [`Self::try_write`] for a sequence of frames. With TLS, each frame gets its own record.
+    /// Writes a sequence of frames without blocking, like [`Self::try_write`]. With TLS, each frame starts a new
+    /// record.
     pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
         match self {
             ClientSocket::Plain(stream) => stream.try_write(frames),

@@ -1,4 +1,5 @@
-//! Keeps the file `committedZxid` up to date, and tracks whether the files may hold committed writes beyond it.
+//! Keeps the file `committedZxid` up to date, and tracks whether the log may hold committed writes that this member
+//! does not know to be committed.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use crate::storage::{self, commit_marker};
 use crate::wire::Zxid;
 use crate::zab::RecoveredZabState;
 
-/// Minimum interval between two updates of the file.
+/// Minimum interval between two periodic updates of the file `committedZxid`.
 pub(super) const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The disk thread's record of how much of the log is committed.
@@ -18,7 +19,8 @@ pub(crate) struct CommittedZxidRecorder {
     next_write: Instant,
     /// Whether the files hold only a leader's snapshot and the sync that followed it.
     is_leaders_copy: bool,
-    /// False while the member may have lost data. Its files are then neither purged for space nor seen as superseded.
+    /// False while the member may have lost data. Meanwhile no early purge frees space, and files that a sync with the
+    /// leader replaces are kept permanently.
     pub(super) has_history: bool,
 }
 
@@ -39,12 +41,13 @@ impl CommittedZxidRecorder {
         Ok(CommittedZxidRecorder { snapshot_dir, recorded, next_write, is_leaders_copy: false, has_history })
     }
 
-    /// Returns whether the file may be updated again.
+    /// Returns whether `RECORD_INTERVAL` has passed since the last attempt to update `committedZxid`.
     pub(super) fn is_due(&self) -> bool {
         Instant::now() >= self.next_write
     }
 
-    /// Records `committed`, which must be durable in the log, if it is newer than the record.
+    /// Writes `committed` to the file `committedZxid`, if it is newer than the recorded zxid. `committed` must be
+    /// durable in the log. A failed write is only logged.
     pub(super) fn record(&mut self, committed: Zxid) {
         if committed <= self.recorded {
             return;
@@ -52,18 +55,19 @@ impl CommittedZxidRecorder {
         self.next_write = Instant::now() + RECORD_INTERVAL;
         match commit_marker::write(disk().as_ref(), &self.snapshot_dir, committed) {
             Ok(()) => self.recorded = committed,
-            // The older record is still a valid lower bound.
+            // The zxid that was recorded earlier is still a valid lower bound.
             Err(error) => tracing::debug!(%error, "cannot record the last committed zxid"),
         }
     }
 
-    /// Notes that a leader's snapshot has replaced the files, including the record.
+    /// Notes that a leader's snapshot replaces the data files, including `committedZxid`.
     pub(super) fn on_install(&mut self) {
         (self.recorded, self.is_leaders_copy) = (Zxid::ZERO, true);
     }
 
-    /// Returns whether a leader that has everything known to be committed supersedes the files. Without a record, for
-    /// example after ZooKeeper wrote the files, any amount of the log may be committed without the member knowing.
+    /// Returns whether this member knows how much of its log is committed, so that data which a sync with the leader
+    /// replaces can be purged later. Without a recorded zxid, for example after ZooKeeper wrote the files, any amount
+    /// of the log may be committed without the member knowing.
     pub(super) fn knows_committed_end(&self) -> bool {
         self.has_history && (self.recorded > Zxid::ZERO || self.is_leaders_copy)
     }

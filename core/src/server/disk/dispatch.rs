@@ -12,7 +12,7 @@ use super::writer::{DiskThreadExit, DiskWorker};
 use crate::executor::TaskSpawner;
 use crate::storage::Error;
 
-/// A [`DiskWorker`] that the log task and the disk thread use in turn.
+/// A [`DiskWorker`] shared by the log task and the disk thread. Only one of them uses it at a time.
 #[derive(Clone)]
 pub(crate) struct DiskDispatcher {
     /// `None` after the disk thread has exited.
@@ -25,7 +25,8 @@ impl DiskDispatcher {
         DiskDispatcher { queue: Arc::clone(&worker.queue), worker: Arc::new(Mutex::new(Some(worker))) }
     }
 
-    /// Runs the log task until the event loop or the disk thread exits.
+    /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the
+    /// executor, and wakes the disk thread for all other work.
     pub(crate) async fn run_log_task(self, executor: TaskSpawner) {
         let _close = DiskQueueCloseGuard(&self.queue);
         while self.queue.pushed().await {
@@ -34,15 +35,16 @@ impl DiskDispatcher {
             if !is_done {
                 self.queue.wake_thread();
             }
-            // Tasks that were queued during the fsync must not delay the replies to the previous ones.
+            // Yield, so that the replies to the writes just synced are sent before the next disk tasks run.
             tokio::task::yield_now().await;
         }
     }
 
-    /// Runs the disk thread until the event loop exits.
+    /// Runs the disk thread until the event loop exits, a disk task fails, or the member must restart.
     ///
     /// # Errors
-    /// Returns the first write or fsync error.
+    /// Returns the first write or fsync error, unless a restart can repair it. Returns `Error::Stopped` if the log task
+    /// has panicked.
     pub(crate) fn run_thread(self) -> Result<(), Error> {
         let _close = DiskQueueCloseGuard(&self.queue);
         let mut keeps_tasks = false;

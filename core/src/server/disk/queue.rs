@@ -29,7 +29,7 @@ pub(crate) enum DiskTask {
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
-    /// Rolls the log for the scrub thread.
+    /// Rolls the log and optionally starts a snapshot, for the scrub thread or for an operator's snapshot request.
     Checkpoint(LogRollRequest),
 }
 
@@ -71,7 +71,7 @@ struct DiskQueueState {
     entries: usize,
     /// True from the time the disk thread is asked to run until it waits again.
     is_thread_active: bool,
-    /// True once the event loop or the disk thread has exited.
+    /// True once the event loop, the log task or the disk thread has exited.
     is_closed: bool,
 }
 
@@ -79,7 +79,7 @@ struct DiskQueueState {
 pub(crate) struct DiskTaskSender(pub(crate) Arc<DiskQueue>);
 
 impl DiskTaskSender {
-    /// Moves `tasks` to the queue. Fails if the disk thread has exited.
+    /// Moves `tasks` to the queue. Fails if the disk thread or the log task has exited.
     pub(crate) fn send(&self, tasks: &mut Vec<DiskTask>) -> Result<(), LoopStopped> {
         let mut state = self.0.lock();
         if state.is_closed {
@@ -103,8 +103,7 @@ impl Drop for DiskTaskSender {
 }
 
 impl DiskQueue {
-    /// Waits until tasks have been queued that the disk thread does not know of. Returns false once the queue is
-    /// closed.
+    /// Waits until tasks are queued while the disk thread is idle. Returns false once the queue is closed.
     pub(super) async fn pushed(&self) -> bool {
         self.pushed.notified().await;
         !self.lock().is_closed

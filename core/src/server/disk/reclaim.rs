@@ -23,7 +23,8 @@ use crate::zab::ZabInput;
 
 /// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
 const ZNODE_OVERHEAD_BYTES: u64 = 76;
-/// Space counts as low this many default reserves before writes would pause, so that writes can continue meanwhile.
+/// Space counts as low this far above the point at which writes pause, so that writes can continue while space is
+/// freed. The unit is the default value of `minFreeDiskInKb` for the file system.
 const MARGIN_IN_RESERVES: u64 = 4;
 /// How long an estimate of the snapshot size is used. Estimating takes the tree lock.
 const ESTIMATE_TTL: Duration = Duration::from_secs(1);
@@ -81,8 +82,8 @@ impl SpaceReclaimer {
         SpaceReclaimer { job: Arc::new(job), next_check: now, last_attempt: now, estimate: (0, now), has_warned: false }
     }
 
-    /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now. Warns if only purging being off prevents
-    /// that.
+    /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now, to free space. If space should be freed
+    /// but purging is off, logs a warning and returns false.
     pub(super) fn is_due(&mut self, snapshotter: &Snapshotter) -> bool {
         let now = Instant::now();
         if now < self.next_check || snapshotter.is_busy() {
@@ -114,7 +115,8 @@ impl SpaceReclaimer {
         now >= self.last_attempt + backoff.min(MAX_BACKOFF)
     }
 
-    /// Returns whether attempts keep failing while the tree lags behind the log. No snapshot can then cover the log.
+    /// Returns whether attempts to free space keep failing while the tree lags behind the log. No snapshot can then
+    /// cover the log, so the log cannot be purged.
     pub(super) fn is_blocked_by_unapplied_log(&self, snapshotter: &Snapshotter) -> bool {
         let durable = snapshotter.durable();
         !snapshotter.is_busy()
@@ -133,7 +135,8 @@ impl SpaceReclaimer {
 }
 
 impl ReclaimJob {
-    /// Purges, and takes a snapshot and purges again if that is not enough. All logs up to `log_end` are closed.
+    /// Purges old files. If that is not enough and a snapshot fits, takes one and purges again. All logs up to
+    /// `log_end` are closed.
     fn run(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) {
         let purge = || {
             if let Err(error) = snapshotter.with_files(|| self.purge(snapshotter, events, log_end)) {
@@ -178,11 +181,12 @@ impl ReclaimJob {
         storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
         let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
         let Some(newest) = snapshots.last() else { return Ok(()) };
-        // The newest snapshot may become the only one.
+        // Verify the newest snapshot first, because the purge may delete all others.
         self.verify(newest)?;
         // The send fails only if the server is stopping.
         let _ = events.send(LoopEvent::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
-        // During a sync with the leader, the tree cannot catch up with the log, so no snapshot reaches `log_end`.
+        // During a sync with the leader, the tree cannot catch up with the log, so no snapshot reaches `log_end`. Purge
+        // up to the newest snapshot instead, if a log file ends there.
         let log_end = if newest.zxid < log_end && self.is_log_rolled_at(newest.zxid) { newest.zxid } else { log_end };
         for retain in (1..=configured.min(snapshots.len())).rev() {
             if self.shortage(self.snapshot_bytes()).is_none() {
@@ -215,11 +219,13 @@ impl ReclaimJob {
         tree.approximate_data_size() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
     }
 
-    /// Measures the data directories. Returns `None` if there is enough space, or if the check is disabled.
+    /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
+    /// if a file system reports no size.
     fn shortage(&self, snapshot_bytes: u64) -> Option<SpaceShortage> {
         let DiskSpaceGauge { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
-        // A sync with the leader can queue more than the margin at once.
+        // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
+        // than `MARGIN_IN_RESERVES` allows for.
         let waiting_bytes = self.gauge.waiting_bytes.load(Ordering::Relaxed);
         let is_log_low = logs.usable() < waiting_bytes + MARGIN_IN_RESERVES * logs.default_reserve;
         let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + MARGIN_IN_RESERVES * snapshots.default_reserve;

@@ -77,7 +77,7 @@ impl Scrubber {
         }
     }
 
-    /// Runs one pass. Returns whether the files are now known to be intact.
+    /// Verifies the files once, and repairs any damage. Returns whether the files are now known to be intact.
     fn scrub(&self) -> bool {
         let (snapshotter, metrics) = (&self.server.snapshotter, &self.server.metrics.scrub);
         let version = snapshotter.files_version();
@@ -139,13 +139,14 @@ impl Scrubber {
     fn checkpoint(&self, snapshot: bool) -> Result<Zxid, RepairError> {
         self.wait_until(|| true)?;
         let (done, rolled) = mpsc::channel();
-        // If the server is stopping, `done` is dropped.
+        // A failed send means that the server is stopping. It drops `done`, so `recv` below fails.
         let _ = self.server.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot, done }));
         rolled.recv().map_err(|_| RepairError::Interrupted)
     }
 
-    /// Waits for `condition`, but only while the tree is fit to replace the files. A serving member's tree contains
-    /// only committed transactions, so no later truncation needs the files that are moved aside.
+    /// Waits for `condition`. Fails if the server stops, has no leader, or has a tree that may be wrong, because a
+    /// snapshot must then not replace the files. A serving member's tree contains only committed transactions, so no
+    /// later truncation needs the files that are moved aside.
     fn wait_until(&self, condition: impl Fn() -> bool) -> Result<(), RepairError> {
         while self.is_serving() && self.server.shared.tree_status() == TreeIntegrityStatus::Exact {
             if condition() {

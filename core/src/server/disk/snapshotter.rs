@@ -29,7 +29,7 @@ pub(crate) struct Snapshotter {
     busy: AtomicBool,
     /// Number of pending state reloads. No snapshot starts while this is nonzero.
     pending_reloads: AtomicUsize,
-    /// Held while files are purged, truncated or replaced, and counts how often that has happened.
+    /// Held while files are purged, truncated or replaced. The value changes whenever that may have happened.
     files: Mutex<u64>,
     writing: Mutex<Option<JoinHandle<()>>>,
     log: Mutex<LogProgress>,
@@ -49,7 +49,7 @@ struct LogProgress {
     is_awaited: bool,
     /// Whether the snapshot is written and only waits for the log to catch up with it.
     is_snapshot_waiting: bool,
-    /// The number of other threads that wait for the log.
+    /// The number of threads, other than the snapshot thread, that wait for a zxid to become durable.
     other_waiters: usize,
 }
 
@@ -86,12 +86,13 @@ impl Snapshotter {
         }
     }
 
-    /// Starts a background snapshot, unless one is already in progress or a state reload is pending.
+    /// Starts a background snapshot, unless one is already in progress, a state reload is pending, or the tree is still
+    /// ahead of the applied transactions after loading a fuzzy snapshot.
     pub(crate) fn start(self: &Arc<Self>) {
         self.start_job(|snapshotter| log_outcome(snapshotter.write_paced()));
     }
 
-    /// Like [`Snapshotter::start`], but runs `job` on the snapshot thread.
+    /// Runs `job` on a new snapshot thread. Does nothing in the cases in which [`Snapshotter::start`] skips a snapshot.
     pub(super) fn start_job(self: &Arc<Self>, job: impl FnOnce(&Snapshotter) + Send + 'static) {
         if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() == TreeIntegrityStatus::Fuzzy {
             tracing::info!("skipping snapshot: state reload in progress");
@@ -158,7 +159,7 @@ impl Snapshotter {
         self.purge.map(|_| self.retain)
     }
 
-    /// Runs `work` while no other thread purges, truncates or replaces files.
+    /// Runs `work` while no other thread purges, truncates or replaces files, and increments the version of the files.
     pub(super) fn with_files<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut version = lock(&self.files);
         *version += 1;

@@ -60,13 +60,14 @@ impl DiskSpaceMonitor {
         DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics }
     }
 
-    /// Returns whether `bytes` fit if the log may use most of the reserve.
+    /// Returns whether `bytes` fit on the log's file system if the log may use the reserve (`minFreeDiskInKb`) too.
+    /// Only an eighth of the default reserve must stay free.
     pub(super) fn fits_in_reserve(&self, bytes: u64) -> bool {
         self.gauge.measure(&self.gauge.log_dir).is_none_or(|log| log.free > bytes + log.default_reserve / 8)
     }
 
-    /// Returns whether `bytes` may be written now. Calls `purge` before the first refusal, and logs each change between
-    /// full and not full.
+    /// Returns whether `bytes` may be written now, and subtracts them from the allowance. Calls `purge` before the
+    /// first refusal, and logs each change between full and not full.
     pub(crate) fn admit(&mut self, bytes: u64, purge: impl FnOnce()) -> bool {
         if bytes >= self.allowance || Instant::now() >= self.valid_until {
             self.allowance = self.measure_allowance(bytes, purge);
@@ -90,7 +91,7 @@ impl DiskSpaceMonitor {
         self.allowance
     }
 
-    /// Subtracts `bytes` from the allowance.
+    /// Subtracts `bytes` from the number of bytes that may be written before free space is measured again.
     pub(super) fn consume(&mut self, bytes: u64) {
         self.allowance = self.allowance.saturating_sub(bytes);
     }

@@ -2,7 +2,7 @@
 //! event loop is notified. Epoch updates, truncations and snapshot installs run between groups.
 //!
 //! The disk thread waits while the disk is almost full. On an I/O error it exits: no further write is acknowledged, and
-//! the server logs the error and stops.
+//! the server logs the error and stops. An ensemble member whose files are damaged restarts instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 pub(crate) struct DiskWorker {
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) events: LoopEventSender,
-    /// Whether the executor has other work during a typical fsync: packets of other members, or other clients' writes.
+    /// Whether the executor has other work during a typical fsync: packets of other members, or further writes. If so,
+    /// the disk thread performs the fsyncs instead of the log task.
     pub(crate) is_concurrent: bool,
     /// The roll or snapshot that the last fsync has made due.
     pub(crate) due: SnapshotAction,
@@ -71,7 +72,8 @@ impl From<Error> for DiskThreadExit {
 }
 
 impl DiskWorker {
-    /// Logs the queued entries on the calling thread if that is quick. Returns false if the disk thread must run.
+    /// Appends and fsyncs the queued entries on the calling thread, if that is likely to be quick. Returns false if the
+    /// disk thread must run, either for these entries or for follow-up work.
     pub(super) fn log_inline(&mut self) -> bool {
         if self.needs_thread() || self.due != SnapshotAction::No || self.inline_exit.is_some() {
             return false;
@@ -102,7 +104,8 @@ impl DiskWorker {
         self.roll_if_due()?;
         let tasks = self.queue.take();
         if tasks.is_empty() {
-            // Measure while idle too, so that the probes report a full disk before a write waits for it.
+            // Measure free space while idle too, so that the health probes report a full disk before a write waits for
+            // it.
             self.space.admit(0, || self.snapshotter.purge());
         } else {
             let tasks = self.wait_for_space(tasks)?;
@@ -111,7 +114,7 @@ impl DiskWorker {
         self.maintain()
     }
 
-    /// Ends the disk thread's work.
+    /// Ends the disk thread's work. Unless `exit` is a failure, records the last committed zxid.
     ///
     /// # Errors
     /// Returns the write or fsync error that caused the exit, unless a restart can repair it.
@@ -144,7 +147,8 @@ impl DiskWorker {
             }
             self.restart_if_deadlocked()?;
             self.maintain()?;
-            // Only a finished snapshot frees space, so the entries that it waits for may use the reserve.
+            // Space can be freed only after the running snapshot finishes, and it waits for these log entries. So let
+            // them use the reserve.
             if self.snapshotter.is_waiting_for_log()
                 && tasks.first().is_some_and(|task| self.space.fits_in_reserve(task.log_bytes()))
             {
@@ -252,7 +256,8 @@ impl DiskWorker {
         Ok(None)
     }
 
-    /// Sets how long the data that `operation` removes is kept, and updates the state of the commit record.
+    /// Sets how long the data that `operation` removes is kept, and notifies `self.commits` if the operation loses,
+    /// restores or replaces this member's history.
     fn prepare_for(&mut self, operation: &DiskOperation) {
         let is_superseded = self.commits.knows_committed_end()
             && matches!(
@@ -269,7 +274,8 @@ impl DiskWorker {
         }
     }
 
-    /// Does the periodic work: rolls the log, records the last commit, and frees disk space if it is low.
+    /// Does the periodic work, each part only if it is due: rolls the log and starts a snapshot, records the last
+    /// commit, and frees disk space.
     fn maintain(&mut self) -> Result<(), DiskThreadExit> {
         self.next_maintenance = Instant::now() + MEASUREMENT_TTL;
         self.roll_if_due()?;
@@ -339,7 +345,7 @@ impl DiskWorker {
         if checkpoint.snapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();
         }
-        // Sending fails only if the scrub thread has exited.
+        // Sending fails only if the requester, the scrub thread or an operator action, has stopped waiting.
         let _ = checkpoint.done.send(self.snapshotter.durable());
         Ok(())
     }

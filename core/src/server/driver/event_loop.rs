@@ -40,7 +40,7 @@ pub(crate) struct EventLoop {
     pub(crate) disk: DiskTaskSender,
     /// Publishes whether the server is in read-only mode, serving reads without a leader.
     pub(crate) read_only: Arc<AtomicBool>,
-    /// Signalled when a requested resignation has completed.
+    /// Signalled when this member has given up leadership for a graceful stop, or has found that it is not the leader.
     pub(crate) resigned: Option<oneshot::Sender<()>>,
     /// Disk tasks to submit at the end of the current iteration, or when the held proposals are released.
     pub(crate) tasks: Vec<DiskTask>,
@@ -216,7 +216,7 @@ impl EventLoop {
         (!rest.is_empty()).then_some(LoopEvent::Requests { requests: rest, sent_ms })
     }
 
-    /// Dispatches the replica's outputs. Disk writes are buffered until the end of the iteration.
+    /// Dispatches the replica's outputs. Disk writes are only collected in `self.tasks`, which `flush` submits.
     fn dispatch_outputs(&mut self) -> Result<(), LoopStopped> {
         while let Some(output) = self.replica.poll_output() {
             match output {
@@ -329,7 +329,8 @@ impl EventLoop {
         let held = self.tasks.iter().map(DiskTask::entry_count).sum();
         let is_leader = self.is_leader();
         let policy = self.group_commit.as_mut().filter(|_| is_leader && held > 0)?;
-        // Any other disk task ends a hold, and so does a packet that has followed the held proposals.
+        // The proposals cannot be held if a disk task other than their append is queued, or if some have already been
+        // released because another packet had to follow them.
         let must_release = self.tasks.len() > 1 || held != self.held.count();
         let in_flight = self.replica.outstanding().saturating_sub(held);
         let counts = ProposalCounts { new, held, in_flight, must_release };
@@ -367,7 +368,8 @@ impl EventLoop {
     }
 }
 
-/// Logs an ensemble-only output on a standalone server. The server must stop, since faking a result would be unsafe.
+/// Logs that the replica of a standalone server produced an output that only an ensemble can execute. The server must
+/// stop, since faking a result would be unsafe.
 fn no_peers() -> LoopStopped {
     tracing::error!("internal error: ensemble operation on a standalone server; stopping the server");
     LoopStopped

@@ -27,7 +27,9 @@ impl HeldProposals {
         self.count
     }
 
-    /// Keeps `output` if it sends a held proposal. Otherwise returns the outputs to execute now, in order.
+    /// Keeps `output` if it sends a held proposal. Otherwise returns the outputs to execute now, in order: `output`
+    /// alone if it proposes or commits an earlier transaction, or else all held packets and then `output`, which ends
+    /// the hold.
     pub(super) fn route(&mut self, output: ZabOutput) -> impl Iterator<Item = ZabOutput> + use<> {
         let (released, output) = match (&output, self.first) {
             (ZabOutput::Send { packet: ZabPacket::Proposal { zxid, .. }, .. }, Some(first)) if *zxid >= first => {
@@ -48,7 +50,8 @@ impl HeldProposals {
     }
 }
 
-/// Returns the zxid that `packet` proposes or commits, unless it also changes the configuration.
+/// Returns the zxid of a PROPOSAL, COMMIT or INFORM packet. Returns `None` for all others, including the commits that
+/// activate a configuration.
 fn transaction(packet: &ZabPacket) -> Option<Zxid> {
     match packet {
         ZabPacket::Proposal { zxid, .. } | ZabPacket::Commit { zxid } | ZabPacket::Inform { zxid, .. } => Some(*zxid),

@@ -67,8 +67,8 @@ impl PeerDriver {
         self.quorum.wake();
     }
 
-    /// Updates per-link state before Zab receives `input`. A closed link loses its log reader and any received
-    /// snapshot.
+    /// Updates per-link state before Zab receives `input`. A new link may receive a snapshot from now on. For a closed
+    /// link, stops its log reader and discards any received snapshot.
     pub(crate) fn on_input(&mut self, input: &zab::ZabInput) {
         match input {
             zab::ZabInput::Connected { link, .. } | zab::ZabInput::Accepted { link } => self.received.open(*link),
@@ -105,7 +105,8 @@ impl PeerDriver {
                 // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
                 let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
                 let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
-                // If this tree may be wrong, use the log at any size, so that the learner's tree is independent of it.
+                // If this member's tree may be wrong, sync from the log at any size, because a snapshot would copy the
+                // error to the learner.
                 let max_bytes = max_bytes
                     .map(|max| if shared.tree_status() == TreeIntegrityStatus::Exact { max } else { u64::MAX });
                 self.history.read(link, LogRangeRequest { after, through, max_bytes });
@@ -144,7 +145,8 @@ impl PeerDriver {
     fn move_client_port(&self, members: &EnsembleConfig) {
         let own = self.own.id.and_then(|id| members.members.get(&id));
         if let Some(client) = own.and_then(|own| own.client.as_ref()).filter(|client| client.port != 0) {
-            // Only a plaintext listener holds a receiver.
+            // Only the plaintext listener holds a receiver, so a closed channel means that this server has only a TLS
+            // port.
             if self.own.client_port.is_closed() {
                 tracing::warn!(
                     address = %client,

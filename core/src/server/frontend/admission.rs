@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of unclosed, possibly still live sessions per client address. Each session costs every member a few
-/// hundred bytes.
+/// Maximum number of recently opened, unclosed sessions per client address. A session counts for one to two times
+/// `maxSessionTimeout`. Each session costs every member a few hundred bytes.
 const MAX_SESSIONS_PER_ADDRESS: u32 = 100_000;
 
 /// Counts open connections, from accept until the connection's task exits.

@@ -20,8 +20,8 @@ const BACKLOG: u32 = 1024;
 
 /// Initial delay between attempts to bind a new client address.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Maximum retry delay. Backoff applies only if each attempt must close the old listener, which briefly refuses
-/// clients.
+/// Maximum delay between attempts to bind a new client address. The delay grows only if each attempt must close the old
+/// listener, which briefly refuses clients.
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// This server's client address in the ensemble configuration, or `None` until a configuration specifies one.
@@ -114,7 +114,8 @@ impl ClientPort {
         Ok(())
     }
 
-    /// Binds the new address. Closes the old listener first only if the two addresses conflict.
+    /// Binds the new address. If it is in use and has the old port number, closes the old listener, doubles the retry
+    /// delay and tries once more.
     fn replace(&mut self, old: SocketAddr, new: SocketAddr, rebind: &mut PendingRebind) -> io::Result<TcpListener> {
         match bind::listen(new, self.backlog) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && old.port() == new.port() => {

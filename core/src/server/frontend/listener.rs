@@ -186,7 +186,8 @@ async fn serve(
 }
 
 /// Polls a connection, which stays evictable until its client has authenticated as `enforce.auth.schemes` requires.
-/// Returns `None` from then on, or the side that closed the connection before.
+/// Returns `None` once it is exempt from eviction, and the caller then keeps polling it. Otherwise returns the side
+/// that closed it.
 async fn run_until_authenticated(
     context: &ServerContext,
     handle: &ConnectionHandle,
@@ -207,7 +208,8 @@ async fn run_until_authenticated(
     slot.eviction().run_until_cancelled_owned(until_authenticated).await.unwrap_or(Some(ClosedBy::Server))
 }
 
-/// Exempts a client's connection from eviction. Fails if the server has no file descriptors for another client.
+/// Exempts a client's connection from eviction. Fails if it has already been evicted, or if the server has no file
+/// descriptors for another client.
 fn keep(context: &ServerContext, handle: &ConnectionHandle, slot: &ConnectionSlot) -> Result<(), ClosedBy> {
     if slot.keep() {
         return Ok(());
@@ -232,7 +234,8 @@ fn unregister(context: &ServerContext, conn: ConnId, closed_by: ClosedBy) {
     let _ = context.events.send(LoopEvent::Disconnected(conn));
 }
 
-/// Returns the key for the watch limit: the client's address, or the connection if that address is a proxy's.
+/// Returns the key under which a connection's watches count against the per-client watch limit: the client's address,
+/// or the connection itself if that address is a proxy's.
 fn watch_budget_key(context: &ServerContext, conn: ConnId, stream: &TcpStream, address: IpAddr) -> WatchBudgetKey {
     let own = stream.local_addr().ok().map(|own| own.ip().to_canonical());
     if context.config.proxy_addresses.contains(address, own) {

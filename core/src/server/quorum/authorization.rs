@@ -1,7 +1,8 @@
 //! Decides whether a connecting peer may act as the server whose id it claims.
 //!
 //! A trusted certificate proves only that the CA knows the peer, and the same CA may sign the certificates of clients.
-//! So if members must authenticate, the id must also be listed, and the certificate must belong to that server's host.
+//! So if members must authenticate, the id must also be listed. If client hostname verification is on, the certificate
+//! must also belong to that server's host.
 
 use std::io;
 use std::net::IpAddr;
@@ -34,7 +35,8 @@ impl AcceptedPeerIdentity {
     /// Checks that the peer may act as server `id`.
     ///
     /// # Errors
-    /// The id is not listed, or the certificate belongs to another host. The caller must close the connection.
+    /// Members must authenticate, and the id is not listed or the certificate belongs to another host. Also fails if
+    /// the peer's address is unknown. The caller must close the connection.
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
     pub(super) async fn authorize(&self, shared: &QuorumTransportState, id: ServerId) -> io::Result<()> {
         let address = self.address.ok_or(io::ErrorKind::NotConnected)?;

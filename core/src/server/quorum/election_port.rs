@@ -53,7 +53,8 @@ enum ElectionCommand {
         input: BytesMut,
         stream: PeerStream,
     },
-    /// Connected to a peer that keeps the connection. It usually has a smaller id.
+    /// An outgoing connection succeeded, and the peer will use it instead of connecting back. Such a peer usually has a
+    /// smaller id.
     Dialled {
         peer: ServerId,
         stream: PeerStream,
@@ -198,7 +199,8 @@ struct ElectionPeer {
     up: Option<bool>,
     /// Addresses from the peer's greeting, used if the member list lacks the peer or is out of date.
     advertised: Vec<HostPort>,
-    /// When this peer first asked for a connection that has not been opened since.
+    /// When this peer, which has a smaller id, first asked this server to connect back. Cleared when a connection
+    /// opens.
     dial_back_requested: Option<Instant>,
     /// Number of consecutive connections that this peer accepted and soon closed, without connecting back.
     refusals: u32,
@@ -408,8 +410,8 @@ impl ElectionPeerTable {
         tracing::warn!(peer, addresses, %error, "cannot reach the election port of a member; retrying");
     }
 
-    /// Counts a connection that `peer` closed, and logs the likely cause once if that keeps happening. The protocol has
-    /// no message for a refusal.
+    /// Counts a connection that `peer` closed. If that keeps happening and members must authenticate, logs the likely
+    /// cause once. The protocol has no message for a refusal.
     fn count_refusal(&mut self, peer: ServerId) {
         let Some(state) = self.peers.get_mut(&peer).filter(|state| state.connection.is_none()) else { return };
         state.refusals = state.refusals.saturating_add(1);

@@ -34,7 +34,7 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Packets that were read together are delivered as one batch, until the batch reaches this many bytes.
 const MAX_BATCH_BYTES: usize = 64 * 1024;
 
-/// Size of a new read buffer, and the free space below which a new one is allocated, in bytes.
+/// Minimum size of a new read buffer, in bytes. One is allocated when less than `MIN_READ_SPACE` bytes are free.
 const READ_CHUNK_BYTES: usize = 64 * 1024;
 const MIN_READ_SPACE: usize = 4 * 1024;
 /// Maximum bytes per write call.
@@ -47,7 +47,8 @@ pub(super) struct QuorumLink {
     pub(super) queue: LinkSendQueue,
     /// Whether data has been queued since the writer was last woken.
     pub(super) needs_wake: AtomicBool,
-    /// Whether this member has sent ACKEPOCH, which a snapshot may answer.
+    /// Whether this member has sent ACKEPOCH on this link. On an accepted link, that asks the learner for its history,
+    /// and only then may the learner send a snapshot.
     pub(super) has_requested_history: AtomicBool,
     /// The id of the learner on an accepted link, once it is authorized.
     pub(super) learner: OnceLock<ServerId>,
@@ -70,7 +71,7 @@ struct PacketBatch {
 enum LinkDirection {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
-    /// Opened by this member, to its leader. In the other direction, a snapshot is accepted only on request.
+    /// Opened by this member, to its leader.
     Dialled,
 }
 

@@ -20,7 +20,8 @@ use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
 use crate::wire::HostPort;
 
-/// Limits the data that waits in the kernel for a slow link. Pings queue behind it, so it counts as lag.
+/// `TCP_NOTSENT_LOWAT` for accepted connections: limits the unsent data in the kernel. On a slow link, pings queue
+/// behind that data, and the learner would appear to lag.
 #[cfg(target_os = "linux")]
 const MAX_UNSENT_BYTES: u32 = 256 << 10;
 /// Delay between attempts to bind a port, as in ZooKeeper.

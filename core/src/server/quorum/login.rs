@@ -18,7 +18,8 @@ use crate::wire::jute::Encode;
 use crate::wire::quorum::{QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 
 impl QuorumAuthConfig {
-    /// Authenticates to the member at `host` on an outgoing connection. Returns any bytes read past the exchange.
+    /// Authenticates to the member at `host` on an outgoing connection, if `quorum.auth.learnerRequireSasl` is on.
+    /// Returns any bytes read past the exchange.
     ///
     /// # Errors
     /// The connection or the authentication failed. The caller must close the connection.
@@ -34,7 +35,8 @@ impl QuorumAuthConfig {
         Ok(input)
     }
 
-    /// Authenticates the peer of an incoming connection within `timeout`.
+    /// Authenticates the peer of an incoming connection. The peer has at most `timeout` to start its login, and
+    /// `timeout` again to finish it.
     ///
     /// `input` holds the bytes already read from `stream` and, on return, any bytes read past the exchange. `hosts` are
     /// the members' hosts.
@@ -172,7 +174,8 @@ async fn check_ticket(
     Ok(principal)
 }
 
-/// Sends a token and returns the other member's next token.
+/// Sends a token and returns the other member's next token. Fails with the message `refused` if the reply's status is
+/// not `expected`.
 async fn exchange(
     stream: &mut PeerStream,
     input: &mut BytesMut,

@@ -202,7 +202,7 @@ impl QuorumTransport {
         self.links.wake();
     }
 
-    /// Requests an input once all data queued on `link` so far has been written. Executes
+    /// Requests a `ZabInput::Flushed` once all data queued on `link` so far has been written. Executes
     /// [`crate::zab::ZabOutput::Flush`].
     pub(crate) fn notify_when_flushed(&self, link: LinkId) {
         self.links.notify_when_flushed(link);
@@ -219,7 +219,8 @@ impl QuorumTransport {
         self.links.disconnect(link);
     }
 
-    /// Updates the member list. Connections stay open, unless their server may no longer join.
+    /// Updates the member list. Connections stay open, but a server that may no longer join has its connections closed
+    /// after `REMOVAL_DELAY`.
     ///
     /// If this member's addresses or role changed, the listeners are rebound, retrying once per second until they
     /// succeed.

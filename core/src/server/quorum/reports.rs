@@ -5,9 +5,9 @@
 //!                ◀─ connection 2: "reply NONCE PEERS…", report ──
 //! ```
 //!
-//! Each connection starts with [`MAGIC`], followed by the greeting, TLS and SASL of any election connection. The report
-//! is never sent on the requesting connection. It goes to the address in the member list, so a stranger on an
-//! unauthenticated election port cannot read it. The nonce keeps such a stranger from forging one.
+//! Each connection uses the TLS, greeting and SASL of any election connection, with [`MAGIC`] in front of the greeting.
+//! The report is never sent on the requesting connection. It goes to the address in the member list, so a stranger on
+//! an unauthenticated election port cannot read it. The nonce keeps such a stranger from forging one.
 //!
 //! ZooKeeper would log an error for these connections, so they are opened only to members known to run Menagerie.
 //! Menagerie appends [`MAGIC`] to its election notifications, where ZooKeeper ignores it.
@@ -122,7 +122,8 @@ impl PeerReportExchange {
     }
 }
 
-/// Encodes a notification as a frame, with Menagerie's mark. Older formats have fixed lengths, and get none.
+/// Encodes a notification as a frame, and appends `MAGIC` to show that this member runs Menagerie. Older notification
+/// formats have fixed lengths, so nothing is appended to them.
 pub(super) fn encode_notification(notification: &VoteNotification) -> Bytes {
     let mut out = BytesMut::new();
     frame::put(&mut out, |out| {
@@ -145,7 +146,7 @@ pub(super) fn observe(shared: &QuorumTransportState, peer: ServerId, notificatio
     };
 }
 
-/// Removes the mark of a report connection from the start of `input`. Returns false if it is not there.
+/// Removes `MAGIC`, which marks a report connection, from the start of `input`. Returns false if it is not there.
 pub(super) fn take_magic(input: &mut BytesMut) -> bool {
     let is_marked = input.starts_with(MAGIC);
     if is_marked {
@@ -183,7 +184,8 @@ async fn handle(shared: &QuorumTransportState, peer: ServerId, mut stream: PeerS
     }
 }
 
-/// Returns the request that a reply belongs to. If there is one, also records the software of the replier's `peers`.
+/// Removes and returns the pending request with `nonce`. If there is one, also records which members run Menagerie
+/// according to `peers`, the reply's list of `ID=true` and `ID=false` words.
 fn take_request(shared: &QuorumTransportState, nonce: &str, peers: &[&str]) -> Option<oneshot::Sender<Bytes>> {
     let mut tables = shared.reports.tables();
     let sender = tables.pending.remove(nonce)?;

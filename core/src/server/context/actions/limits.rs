@@ -25,8 +25,8 @@ const MAX_GENERATION: u64 = (1 << GENERATION_BITS) - 1;
 /// This member's copy of the limits, with their schedules.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimitTable {
-    /// The monotonic time of the next reload in milliseconds, and the generation. They share one word, so that a
-    /// connection needs a single load to see that nothing has changed.
+    /// The monotonic time of the next reload in milliseconds (high bits), and the generation of the limits (low bits).
+    /// They share one word, so that a connection needs a single load to see that nothing has changed.
     state: AtomicU64,
     schedules: Mutex<RateLimitSchedules>,
 }
@@ -90,7 +90,8 @@ pub(crate) struct ConnectionRequestLimits {
 }
 
 impl ConnectionRequestLimits {
-    /// Picks up any change of the limits. The caller must not hold the tree's lock.
+    /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
+    /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
         let mut state = table.state.load(Ordering::Relaxed);
         if now_ms >= state >> GENERATION_BITS {
@@ -149,7 +150,8 @@ impl Drop for ConnectionRequestLimits {
     }
 }
 
-/// Returns the stored form of an identity that an operator typed, or `None` if no client can have it.
+/// Returns the stored form of an identity that an operator typed. Returns `None` unless it is a valid `digest`, `sasl`,
+/// `x509` or `ip` identity with a name of 1 to 1,024 bytes.
 pub(super) fn parse_identity(identity: &str) -> Option<String> {
     let (scheme, name) = identity.split_once(':')?;
     // The shell's `whoami` prints a space after the colon. A limit stored with that space would match no client.

@@ -39,7 +39,8 @@ pub(crate) struct OperatorActionCaller {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct OperatorActionError {
-    /// `NOAUTH` if the caller is not the super user, and `BADARGUMENTS` if the action cannot apply to its target.
+    /// The error code, for example `NOAUTH` if the caller is not the super user, `BADARGUMENTS` if the action cannot
+    /// apply to its target, or `OPERATIONTIMEOUT` if the outcome is unknown.
     pub(crate) code: ErrorCode,
     /// The cause and the next step, for the operator.
     pub(crate) message: String,
@@ -73,7 +74,8 @@ pub(crate) async fn run(
     start(context, caller, action).await.unwrap_or_else(|_| Err(OperatorActionError::stopping()))
 }
 
-/// Starts `action` in a task of its own, if `caller` is the super user. The receiver gets the result.
+/// Spawns a task that performs `action` if `caller` is the super user, and audits the outcome. The receiver gets the
+/// result, which is `NOAUTH` for any other caller.
 pub(crate) fn start(
     context: &Arc<ServerContext>,
     caller: OperatorActionCaller,

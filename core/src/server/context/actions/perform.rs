@@ -95,7 +95,8 @@ async fn move_leader(
     };
     let answer = submit(context, caller, &OperatorAction::MoveLeader { to }).await;
     match answer {
-        // If the role has changed, the leader may have stepped down before its answer arrived.
+        // `submit` also reports a timeout if this member's role changes first. The leader may then have stepped down as
+        // requested, before its answer arrived.
         Ok(()) | Err(ErrorCode::OperationTimeout) => {}
         Err(code @ ErrorCode::NewConfigNoQuorum) => {
             return Err(refused(code, "is down or still syncing", "No follower is connected and synced"));
@@ -140,14 +141,14 @@ async fn wait_for_role(
 /// Rolls the log and writes a snapshot, as the server does after `snapCount` transactions.
 async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, OperatorActionError> {
     let _in_turn = context.actions.snapshot_lock.lock().await;
-    // A snapshot in progress may lack the latest writes.
+    // A snapshot that is already in progress may lack the latest writes, so let it finish and then start another.
     wait_until(|| !context.snapshotter.is_busy()).await;
     if *context.roles.borrow() == ZabRole::Looking {
         return Err(leader_error(ErrorCode::ConnectionLoss));
     }
     let wanted = context.shared.tree().last_zxid();
     let (done, started) = mpsc::channel();
-    // If the server is stopping, `done` is dropped.
+    // A failed send means that the server is stopping. It drops `done`, which ends the wait below.
     let _ = context.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot: true, done }));
     wait_until(move || started.try_recv() != Err(mpsc::TryRecvError::Empty)).await;
     wait_until(|| !context.snapshotter.is_busy()).await;

@@ -81,7 +81,8 @@ impl TlsHandshakePermit<'_> {
     /// Completes once the grace period has passed and another handshake is waiting for this permit.
     pub(super) async fn preempted(&self) {
         tokio::time::sleep(GRACE_PERIOD).await;
-        // The semaphore's `Arc` has one reference for its owner, one per permit and one per waiter.
+        // The semaphore's `Arc` has one reference for its owner, one per permit and one per waiter. A count above
+        // `1 + capacity` therefore means that a handshake is waiting.
         let has_queue =
             |permit: &OwnedSemaphorePermit, capacity: usize| Arc::strong_count(permit.semaphore()) > 1 + capacity;
         let TlsHandshakeLimiter { max_total, max_per_address, .. } = *self.limiter;

@@ -178,7 +178,8 @@ async fn starts_with_tls(stream: &TcpStream) -> Result<bool, TlsHandshakeError> 
     }
 }
 
-/// Returns the identities from the client's certificate, if it presented one.
+/// Returns the `x509` identity of the client's certificate, plus `super` if it is the super user's. Empty if there is
+/// no certificate, or no name can be read from it.
 pub(crate) fn ids(context: &ServerContext, presented: Option<&CertificateDer<'_>>) -> Vec<Id> {
     let Some(certificate) = presented else { return Vec::new() };
     let tls = &context.config.tls;

@@ -1,4 +1,5 @@
-//! Tracks the total bytes buffered for all clients. Above the limit, callers apply stricter per-connection limits.
+//! Counts the bytes buffered for all clients against a soft limit. Nothing is refused here: callers check the limit and
+//! apply backpressure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -14,12 +14,12 @@ use super::memory_budget::{MemoryBudget, MemoryReservation};
 
 /// The total cost of the reads that may hold a permit. A read that costs more runs alone.
 const MAX_ADMITTED_COST: usize = 2 << 20;
-/// The cost above which a read is *large*. Large reads wait for reply memory, and join the queue for permits one at a
-/// time, so that a smaller read waits for only one of them.
+/// The cost above which a read is *large*. Large reads wait while unsent replies exceed `MAX_UNSENT_BYTES`. They join
+/// the queue for permits one at a time, so that a smaller read waits for only one of them.
 const LARGE_READ_COST: usize = 256 << 10;
 /// The total size of the replies to expensive reads that clients have yet to accept, above which large reads wait.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
-/// The interval at which the first large read checks for reply memory.
+/// The interval at which the oldest waiting large read checks whether unsent replies are within their limit again.
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The server-wide gate for expensive reads.
@@ -27,7 +27,7 @@ const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) struct ExpensiveReadGate {
     /// One permit per unit of read cost.
     permits: Arc<Semaphore>,
-    /// Held by the first large read until it has its permit.
+    /// Held by the oldest waiting large read until it has its permit. Other large reads queue here.
     first_large: Semaphore,
     unsent: Arc<MemoryBudget>,
     waiting: AtomicUsize,
@@ -80,7 +80,7 @@ impl ExpensiveReadGate {
         reservation
     }
 
-    /// Returns true if unsent replies keep other reads waiting.
+    /// Returns true if unsent replies exceed `MAX_UNSENT_BYTES` while any read is waiting at the gate.
     pub(crate) fn is_blocked_by_unsent(&self) -> bool {
         self.unsent.is_exceeded() && self.waiting() > 0
     }

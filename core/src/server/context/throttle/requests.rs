@@ -84,7 +84,8 @@ impl WriteThrottle {
         }
     }
 
-    /// Divides the byte budget among `members` servers, because the leader buffers the writes of all of them.
+    /// Reduces the byte budget to this member's equal share among `members` servers, because the leader buffers the
+    /// writes of all of them. The share does not change after a reconfiguration.
     pub(crate) fn shared_among(self, members: usize) -> Self {
         let share = MAX_INFLIGHT_BYTES / members.max(1);
         WriteThrottle { byte_permits: Arc::new(Semaphore::new(share)), share, ..self }
@@ -107,7 +108,8 @@ impl WriteThrottle {
         }
     }
 
-    /// Decides how to handle a write that waited `waited_ms` for its permit.
+    /// Decides how to handle a write that waited `waited_ms` for its permit. `may_refuse` is false for a write that
+    /// must not fail with `THROTTLEDOP`, such as `closeSession`.
     pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> ThrottleDecision {
         if self.stale_latency_check && waited_ms > session_timeout_ms {
             return if self.drop_stale { ThrottleDecision::DropStale } else { ThrottleDecision::Stale };

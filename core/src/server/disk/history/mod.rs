@@ -124,8 +124,9 @@ impl LogHistoryReader {
             if let Some(limit) = request.max_bytes {
                 self.check(request, limit)?;
             }
-            // A learner that stays behind the window asks for one range after another. Opening each of them would visit
-            // every record of the log file again, so the learner would fall further behind as the file grows.
+            // A learner that stays behind the in-memory window asks for one range after another, so resume the open
+            // iterator. Opening each range would read the log file from its start again, and the learner would fall
+            // further behind as the file grows.
             let mut previous = self.open.take().filter(|_| request.max_bytes.is_none()).map(|(range, _)| range);
             let resumed = previous.take_if(|range| range.resume(request.after, request.through).unwrap_or(false));
             self.open = resumed.map(|range| (range, request.through));

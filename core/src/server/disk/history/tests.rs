@@ -83,8 +83,8 @@ fn chunks_cover_the_range_in_order() {
     }
 }
 
-/// Regression test: each range was read from the start of its log file, so a follower that had left the window fell
-/// further and further behind.
+/// Regression test: each range was read from the start of its log file, so a follower that was behind the leader's
+/// in-memory window fell further and further behind.
 #[test]
 fn later_range_does_not_read_the_file_from_its_start_again() {
     let mut fixture = fixture();

@@ -1,4 +1,4 @@
-//! Decides when the leader delays proposals so that they share one fsync. Time is an argument.
+//! Decides when the leader delays proposals so that they share one fsync. The caller supplies the time.
 //!
 //! Clients that each wait for their own write tend to split into groups: one group's writes are being synced while the
 //! others are queued. Delaying a batch until every such writer has joined it saves fsyncs, packets and wake-ups on all
@@ -17,20 +17,25 @@ const MAX_WAIT: Duration = Duration::from_millis(2);
 /// for, because the disk would be idle meanwhile.
 const CPU_TIME_PER_WRITE: Duration = Duration::from_micros(4);
 
-/// A window, over which the write rate is measured, covers at least this many writes and fsync times.
+/// The minimum length of a window over which the write rate is measured: both this many writes, and this many times the
+/// duration of an fsync.
 const MIN_WINDOW_WRITES: usize = 64;
 const MIN_WINDOW_FSYNCS: u32 = 16;
-/// The number of windows with delays after the first successful trial, and after later ones.
+/// The number of measurement windows for which proposals are delayed after the first successful trial of delays, and
+/// after each further one in a row.
 const DELAYING_WINDOWS: [u32; 2] = [32, 128];
-/// The number of windows without delays after consecutive failures.
+/// The number of measurement windows without delays after the first, second and later consecutive failures. A failure
+/// is a trial that did not raise the write rate, or too many mispredicted batches.
 const BACKOFF_WINDOWS: [u32; 5] = [1, 4, 16, 64, 256];
-/// A trial succeeds if it reaches this multiple of the rate without delays.
+/// A trial of delays succeeds if the write rate reaches this multiple of the rate without delays.
 const MIN_SPEEDUP: f64 = 1.05;
-/// A delay saves a writer about one fsync. That is not worth a trial if it writes less than once in this many fsyncs.
+/// Delays are not tried if each writer writes less than once in this many fsync times, because a delay saves a writer
+/// only about one fsync.
 const MAX_WRITE_INTERVAL_FSYNCS: f64 = 10.0;
 
-/// A batch of the predicted size earns one credit. A wait that times out costs more on a fast disk, up to this limit,
-/// and unexpected writes cost in proportion to their share of the batch. Delays stop when the credit runs out.
+/// The maximum credit that a timed-out wait for writers costs. Delays stop when the credit runs out. A batch of the
+/// predicted size earns one credit. A timeout costs more on a fast disk, and unexpected writes cost in proportion to
+/// their share of the batch.
 const MAX_TIMEOUT_COST: usize = 16;
 const INITIAL_CREDIT: usize = 3 * MAX_TIMEOUT_COST;
 const MAX_CREDIT: usize = 4 * MAX_TIMEOUT_COST;
@@ -46,7 +51,7 @@ pub(super) struct ProposalCounts {
     pub(super) new: usize,
     /// Proposals that have not been passed to the disk and the followers, including the new ones.
     pub(super) held: usize,
-    /// Proposals that have been passed on.
+    /// Uncommitted proposals that have been passed to the disk and the followers.
     pub(super) in_flight: usize,
     /// True if the held proposals cannot wait, because other output must follow them.
     pub(super) must_release: bool,
@@ -65,7 +70,7 @@ pub(crate) struct GroupCommit {
     /// The number of proposals that completes a batch.
     batch_size: usize,
     credit: usize,
-    /// The most uncommitted proposals since the last batch was released.
+    /// The highest number of uncommitted proposals since the last batch was released.
     peak_pending: usize,
     /// The numbers of consecutive batches with too few and with too many writers. One of the two is zero.
     short_batches: usize,
@@ -79,10 +84,10 @@ enum GroupCommitPhase {
     /// Proposals are not delayed. The last measurement window gives the number of writers, and the baseline write rate
     /// that a trial must exceed.
     Observing,
-    /// Delays for two windows. The first one aligns the writers, and the second is compared with `baseline_rate`, in
-    /// writes per second.
+    /// Proposals are delayed for two measurement windows. The first one aligns the writers, and the write rate of the
+    /// second is compared with `baseline_rate`, in writes per second.
     Trial { baseline_rate: f64 },
-    /// Delays after a successful trial.
+    /// Proposals are delayed, because a trial has raised the write rate.
     Delaying,
 }
 
@@ -100,7 +105,8 @@ impl ProposalRateWindow {
         ProposalRateWindow { start, writes: 0, overlapping_writes: 0, peak_pending: 0 }
     }
 
-    /// Returns true if the writers often wait for each other's fsyncs. `rate` is in writes per second.
+    /// Returns true if delays may help: writes often arrive while others are in flight, a whole batch needs less CPU
+    /// time than an fsync takes, and each writer writes often. `rate` is in writes per second.
     fn is_worth_a_trial(&self, rate: f64, fsync: Duration) -> bool {
         let writers = self.peak_pending as f64;
         4 * self.overlapping_writes >= self.writes
@@ -156,7 +162,8 @@ impl GroupCommit {
         None
     }
 
-    /// Compares a released batch of `size` proposals with the predicted size.
+    /// Compares a released batch of `size` proposals with the predicted size, and updates the prediction and the
+    /// credit. Stops the delays if the credit runs out or the predicted size drops to one.
     fn check_prediction(&mut self, size: usize, fsync: Duration, now: Instant) {
         // A full batch is assumed to save a quarter of an fsync. A timeout costs the number of full batches that
         // make up for the wait.

@@ -42,7 +42,7 @@ enum Event {
 }
 
 impl Load {
-    /// Eight writers whose requests arrive within about one fsync of each other.
+    /// Returns a load of eight writers that each send their next write 40 to 110 µs after a commit.
     fn eight_writers(fsync_us: u64) -> Self {
         let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
         Load { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }

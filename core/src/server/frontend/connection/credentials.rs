@@ -10,7 +10,7 @@ use crate::state::auth;
 use crate::wire::jute::{DecodeError, JuteReader};
 use crate::wire::{ErrorCode, Id};
 
-/// Maximum number of identities per connection. Every request carries them, and every ACL check compares them.
+/// Maximum number of identities per connection. Every forwarded request carries them, and ACL checks compare them.
 const MAX_IDENTITIES: usize = 64;
 /// Maximum total size of one connection's identities.
 const MAX_IDENTITY_BYTES: usize = 16 * 1024;
@@ -59,10 +59,11 @@ impl ClientConnection {
         self.reply_with_code(xid, err);
     }
 
-    /// Returns true unless the client asks for an ensemble name that this server does not have.
+    /// Returns true unless the client asks for an ensemble name that is not among `names`. If either side gives no
+    /// name, the check is skipped.
     ///
-    /// Such a client is disconnected without a reply, so that it tries another server. An `AUTHFAILED` reply would be
-    /// fatal to the client.
+    /// A client that asks for another ensemble is disconnected without a reply, so that it tries another server. An
+    /// `AUTHFAILED` reply would be fatal to the client.
     fn matches_ensemble(&self, names: &BTreeSet<String>, wanted: &[u8]) -> bool {
         let metrics = &self.host.context.metrics;
         if names.is_empty() || wanted.is_empty() {

@@ -28,9 +28,9 @@ pub(super) struct RequestGate {
     limits: ConnectionRequestLimits,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
-    /// The monotonic time since which that request has been held back, in milliseconds.
+    /// The monotonic time since which a rate limit has held back the first request in the input, in milliseconds.
     held_since_ms: Option<u64>,
-    /// The length of the input's prefix that contains no ping.
+    /// The number of bytes at the start of the input that have already been searched for pings, and contain none.
     scanned_bytes: usize,
     /// Whether the input contains a `closeSession`. The requests ahead of it are then no longer limited.
     has_close: bool,
@@ -78,14 +78,16 @@ impl RunningOperatorAction {
 }
 
 impl ClientConnection {
-    /// Returns whether the first request in the input, if there is one, may enter the pipeline now.
+    /// Returns whether the first request in the input, if there is one, may enter the pipeline now. Operator actions
+    /// never enter it: this starts them, and answers them when they have finished.
     pub(super) fn pass_gate(&mut self) -> bool {
         while let Some((op, length)) = first_request(&self.host.input) {
             let is_action = op == OpCode::OperatorAction.code() && self.has_required_auth();
             if !is_action && self.gate.limits.is_empty() && self.gate.scanned_bytes == 0 {
                 break;
             }
-            // A running action is not checked again. A refused one counts against the limit.
+            // An operator action is checked against the rate limit once, before it starts. It counts even if it is then
+            // refused.
             let mut wait_ms = if self.gate.action.is_some() { None } else { self.limit_wait_ms(op) };
             if wait_ms.is_none() && is_action && !self.advance_action(length) {
                 wait_ms = Some(RELOAD_INTERVAL_MS);
@@ -114,7 +116,8 @@ impl ClientConnection {
         let now_ms = self.host.now_ms;
         let wait_ms = self.gate.limits.try_admit(now_ms).err()?;
         self.answer_pings();
-        // With a full input buffer, pings are out of reach. Only a reply then keeps the client from timing out.
+        // With a full input buffer, the client's pings cannot be read. So let the request pass after a third of the
+        // session timeout, because only its reply keeps the client from timing out.
         let held_ms = now_ms.saturating_sub(*self.gate.held_since_ms.get_or_insert(now_ms));
         let is_overdue = !self.can_read_ahead() && held_ms > self.host.handle.timeout_ms.load(Ordering::Relaxed) / 3;
         (!self.gate.has_close && !is_overdue).then_some(wait_ms)
@@ -131,8 +134,8 @@ impl ClientConnection {
         }
     }
 
-    /// Starts the action in the first `length` bytes of the input, once all earlier requests are answered. Returns true
-    /// when it has been answered and removed from the input.
+    /// Starts the operator action in the first `length` bytes of the input, once all earlier requests are answered.
+    /// Returns true when the action has been answered and removed from the input.
     fn advance_action(&mut self, length: usize) -> bool {
         if self.gate.action.is_some() || self.pipeline.pending_count() > 0 {
             return self.answer_action();

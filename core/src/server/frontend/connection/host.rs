@@ -37,7 +37,7 @@ const REQUEST_PREFIX_BYTES: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 pub(super) struct RequestMetadata {
     /// Monotonic time at which the request was taken from the input, in milliseconds.
     received_ms: u64,
-    /// The request's record, if tracking is enabled. Its path is read only if the request is sampled or slow.
+    /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
     body: Bytes,
     /// Details of a write for the audit log, if auditing is enabled.
     audit: Option<Box<AuditedRequest>>,
@@ -145,7 +145,8 @@ impl ConnectionContext {
         self.handle.stats().sent += 1;
     }
 
-    /// Tracks a request with the record `record` and its reply, or a watch event, of `bytes` bytes in total.
+    /// Passes a request and its reply, or a watch event, to the activity tracker. `record` is the request's record or
+    /// the event's frame, and `bytes` is the total size on the wire.
     fn track(&mut self, op: TrackedOperation, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
@@ -326,7 +327,8 @@ impl PipelineHost for ConnectionContext {
     fn is_overloaded(&self) -> bool {
         let limit = self.context.config.global_outstanding_limit as usize;
         let (outstanding, registry) = (self.context.outstanding.load(Ordering::Relaxed), &self.context.registry);
-        // Reads that wait at the gate do not count, or a herd of readers would stop all other clients from pipelining.
+        // Expensive reads that wait at the read gate do not count as outstanding. Otherwise many such readers would
+        // stop all other clients from pipelining.
         self.scheduler.is_waiting()
             || (outstanding > limit && outstanding - limit > registry.read_gate.waiting())
             || registry.received.is_exceeded()

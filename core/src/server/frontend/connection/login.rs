@@ -83,7 +83,8 @@ impl ClientConnection {
         }
     }
 
-    /// Waits out the delay of a login, or verifies the pending Kerberos token.
+    /// Sleeps for the delay that failed logins impose on a login reply or, if there is none, verifies the pending
+    /// Kerberos token.
     ///
     /// Closing the connection does not shorten the delay. A client could cause that from another connection, and would
     /// get the reply early.
@@ -94,7 +95,7 @@ impl ClientConnection {
         }
     }
 
-    /// Records the outcome of a password check, and delays the reply if this address has had failed logins.
+    /// Records the outcome of a login, and delays the reply if this address has recently had too many failed logins.
     pub(super) fn throttle_login(&mut self, has_failed: bool) {
         let delay = self.host.context.registry.failed_logins.record(self.host.handle.remote.ip(), has_failed);
         self.login.delay_ms = u16::try_from(delay.as_millis()).unwrap_or(u16::MAX);

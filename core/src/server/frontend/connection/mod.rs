@@ -105,7 +105,7 @@ impl ClientConnection {
         loop {
             if self.is_idle() {
                 let parked = self.park();
-                // `serve` checks all three conditions again, so the branches need no handlers.
+                // `serve` checks again for input, output and a close, so the branches need no handlers.
                 tokio::select! {
                     biased;
                     _ = stream.readable() => {}
@@ -295,7 +295,8 @@ impl ClientConnection {
                 tracing::warn!(remote = %self.host.handle.remote, bytes, "request has no header; closing connection");
             }
         }
-        // A request that had to wait has moved its reservation into its tag.
+        // Release the `largeRequestMaxBytes` reservation. A request that is still pending has already moved it into its
+        // `RequestMetadata`.
         self.host.large_request = None;
     }
 
@@ -340,7 +341,8 @@ impl ClientConnection {
         }
     }
 
-    /// Returns true while no requests are taken: because of backpressure, the scheduler, the gate or a login step.
+    /// Returns true while no requests are taken: because of backpressure, a delay for a heavy client, a rate limit, an
+    /// operator action or a login step.
     fn is_paused(&self) -> bool {
         self.login.is_waiting() || self.gate.is_holding() || self.pipeline.is_backpressured(&self.host)
     }
@@ -354,7 +356,7 @@ impl ClientConnection {
 impl Drop for ClientConnection {
     fn drop(&mut self) {
         self.pipeline.in_flight().for_each(|tag| self.host.audit_unanswered(tag));
-        // Writes that were still waiting for a permit are never executed.
+        // Writes that were still waiting for a permit are never executed, so count them as dropped stale requests.
         if self.host.permits.is_waiting() {
             let stale = self.pipeline.queued_writes() as u64;
             self.host.context.metrics.stale_requests.add(stale);

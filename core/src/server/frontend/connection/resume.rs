@@ -22,7 +22,7 @@ use crate::wire::jute::Decode;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, RequestHeader};
 use crate::wire::{ErrorCode, Id, OpCode, frame};
 
-/// The first and the longest interval between checks whether this member has caught up.
+/// The initial and maximum interval between checks of whether this member has applied all committed transactions.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -55,7 +55,8 @@ pub(in crate::server::frontend) async fn catch_up_for_resume(
         return Ok(());
     }
     let asked_ms = context.clock.monotonic_ms();
-    // Only a probe from a later millisecond is known to follow the request.
+    // The probe asks the leader whether this member has caught up. Times are in whole milliseconds, so wait for the
+    // next one: only then is the probe known to follow the request.
     tokio::time::sleep(MIN_POLL_INTERVAL).await;
     context.events.send(LoopEvent::Probe).map_err(|_| ClosedBy::Server)?;
     let mut interval = MIN_POLL_INTERVAL;
@@ -82,7 +83,8 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
         || (context.tls.is_some() && config.tls.clients.client_auth == ClientAuth::Need)
 }
 
-/// Decides how to handle the connect request of a client that has the identities `ids` so far.
+/// Decides how to handle the connect request of a client that has the identities `ids` so far. May clear or replace the
+/// password in `request`.
 pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest, ids: &[Id]) -> SessionResumeDecision {
     let (session, config) = (request.session_id, &context.config);
     // The replica rejects a wrong password or an ended session, without any effect.
@@ -90,8 +92,8 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
         return SessionResumeDecision::Proceed;
     }
     if !context.shared.accepts_password(request) {
-        // If session protection ends before the replica checks the password, ZooKeeper's password becomes valid. The
-        // session would then be resumed without an identity check, so discard the password.
+        // If a ZooKeeper server joins before the replica checks the password, ZooKeeper's guessable password becomes
+        // valid. The session would then be resumed without an identity check, so discard the password.
         if config.bind_session_identity && SessionIdentity::recorded(&context.shared, session).is_some() {
             request.password = None;
         }
@@ -128,7 +130,8 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
     }
 }
 
-/// Compares `ids` with the recorded identity of `session`. Without a record, any required authentication suffices.
+/// Compares `ids` with the recorded identity of `session`. If there is no record, or sessions are not bound to
+/// identities, any required authentication suffices.
 fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
     let recorded = SessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
@@ -148,8 +151,8 @@ fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionI
     }
 }
 
-/// Returns the identity that a session is bound to: the first one of an enforced scheme, or else that of a required
-/// client certificate.
+/// Returns the identity that a session is bound to: the first one of an enforced scheme. If no scheme is enforced, or
+/// `ip` is, returns that of a required client certificate. `None` if `ids` has no such identity.
 fn required_identity<'a>(context: &ServerContext, ids: &'a [Id]) -> Option<&'a Id> {
     let enforced = &context.auth.enforced_schemes;
     if enforced.is_empty() || enforced.iter().any(|scheme| scheme == "ip") {
@@ -259,9 +262,10 @@ impl ClientConnection {
         );
     }
 
-    /// Passes the connect request to the replica. If the session has ended meanwhile, the connection closes, and the
-    /// client learns of the expiry on its next attempt. It also closes if a release has changed the password since the
-    /// provisional response, because only a new connection can deliver the new one.
+    /// Passes the deferred connect request to the replica. If the session has ended meanwhile, the connection closes,
+    /// and the client learns of the expiry on its next attempt. It also closes if the session's password has changed
+    /// since the provisional response, as when a ZooKeeper server joins, because only a new connection can deliver the
+    /// new one.
     async fn resume(&mut self, request: ConnectRequest) -> Result<(), ClosedBy> {
         let (context, handle) = (&self.host.context, &self.host.handle);
         let issued = request.password.clone();

@@ -15,7 +15,8 @@ use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::throttle::MemoryReservation;
 
-/// The longest pause is the session timeout divided by this. Clients reconnect after two thirds of it without a reply.
+/// A heavy client's request is delayed for at most the session timeout divided by this, because clients reconnect after
+/// two thirds of the timeout without a reply.
 const TIMEOUT_PER_PAUSE: u64 = 3;
 /// The waiting time after which pings are answered ahead of the waiting request.
 const STALL_MS: u64 = 100;
@@ -47,13 +48,13 @@ pub(super) struct RequestScheduler {
 enum SchedulerWait {
     #[default]
     Nothing,
-    /// A reply that makes room in the window.
+    /// The reply to an earlier write, which lowers the cost of this connection's writes in flight.
     Reply,
-    /// The end of the pause before a huge write.
+    /// The end of the delay before a very costly write, such as a large multi or a recursive delete.
     Pause { end_ms: u64 },
     /// The read gate's permit, after a pause. `queued` is the position in the gate's queue.
     Gate { cost: usize, start_ms: u64, queued: Option<PermitFuture> },
-    /// The next iteration, which uses this permit.
+    /// The connection's next iteration, which will serve the expensive read with the read gate's `permit`.
     Iteration { cost: usize, permit: Option<OwnedSemaphorePermit> },
 }
 
@@ -62,19 +63,20 @@ impl RequestScheduler {
         !matches!(self.wait, SchedulerWait::Nothing)
     }
 
-    /// Returns true if the scheduler has delayed a request for at least `STALL_MS`. The caller then answers pings ahead
-    /// of it, so that the client does not time out.
+    /// Returns true if a request has waited at least `STALL_MS` for a pause to end or for the read gate. The caller
+    /// then answers pings ahead of it, so that the client does not time out.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
         matches!(self.wait, SchedulerWait::Pause { .. } | SchedulerWait::Gate { .. })
             && now_ms >= self.since_ms + STALL_MS
     }
 
-    /// Lets the next expensive read start. Call this after yielding.
+    /// Releases the read gate's permit, so that the next expensive read can start. Call this after yielding.
     pub(super) fn release_permit(&mut self) {
         self.used_permit = None;
     }
 
-    /// Waits until the waiting request can be admitted, unless it waits for a reply. Cancel safe.
+    /// Waits until the delayed request can be admitted. Never completes if there is none, or if it waits for a reply,
+    /// which wakes the connection by itself. Cancel safe.
     pub(super) async fn ready(&mut self, context: &Arc<ServerContext>) {
         let sleep_until = |end_ms: u64| {
             tokio::time::sleep(Duration::from_millis(end_ms.saturating_sub(context.clock.monotonic_ms())))
@@ -155,7 +157,8 @@ impl RequestScheduler {
         self.used_permit.take().map(|_permit| context.registry.read_gate.reserve_unsent(unsent_bytes))
     }
 
-    /// Shortens a pause that began at `since_ms` to fit the session timeout. Logs the first pause.
+    /// Returns `end_ms`, capped so that a pause that began at `since_ms` lasts at most a third of the session timeout.
+    /// Logs the first pause.
     fn limit_pause(&mut self, client: &ScheduledClient<'_>, end_ms: u64, since_ms: u64) -> u64 {
         let end_ms = end_ms.min(since_ms + client.handle.timeout_ms.load(Ordering::Relaxed) / TIMEOUT_PER_PAUSE);
         if end_ms > client.now_ms && !std::mem::replace(&mut self.has_logged_pause, true) {

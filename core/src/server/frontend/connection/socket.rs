@@ -13,9 +13,11 @@ use crate::wire::frame;
 
 /// Number of bytes to read at a time, unless a length prefix announces a larger frame.
 pub(super) const READ_CHUNK_BYTES: usize = buffers::BUFFER_BYTES;
-/// Maximum input to buffer while requests are paused. Reading ahead lets the server notice pings, of 12 bytes each.
+/// The amount of buffered input at which a connection with paused requests stops reading. Reading ahead lets the server
+/// notice pings, of 12 bytes each.
 pub(super) const MAX_READ_AHEAD_BYTES: usize = 4 * READ_CHUNK_BYTES;
-/// The time for which a client may accept nothing of an expensive reply while other clients' reads need the memory.
+/// How long a client may read nothing of the reply to an expensive read. After that its connection is closed, if unsent
+/// replies are blocking other clients' reads.
 const UNSENT_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClientConnection {

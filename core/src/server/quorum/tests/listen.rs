@@ -1,4 +1,4 @@
-//! Tests of bind retries, with tokio's clock paused.
+//! Tests of the retries for binding the election and quorum ports.
 
 use tokio::net::TcpListener;
 use tokio::time::Instant;

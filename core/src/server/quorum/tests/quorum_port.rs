@@ -170,7 +170,8 @@ async fn disconnect_completes_even_if_peer_does_not_read() {
     leader.until_input(ZabInput::LinkClosed { link }).await;
 }
 
-/// Zab relies on this report for flow control. Also a regression test: a link with 128 MiB queued used to be closed.
+/// Zab's flow control relies on `ZabInput::Flushed`. Also a regression test: a link with 128 MiB queued used to be
+/// closed.
 #[tokio::test]
 async fn flush_is_reported_only_after_peer_reads() {
     let network = network();

@@ -8,7 +8,7 @@ use crate::wire::jute::Encode;
 use crate::wire::quorum::ElectionGreeting;
 use crate::wire::{HostPort, frame};
 
-/// Starts member `id`, whose report on the topic `name` is its id.
+/// Starts member `id`, whose report on the topic `name` is the text `I am ID`.
 async fn member(id: ServerId, members: &EnsembleConfig) -> TestTransport {
     let member = TestTransport::start(settings(id, members)).await;
     let source = move |topic: &str| (topic == "name").then(|| tokio::spawn(async move { format!("I am {id}").into() }));
@@ -25,7 +25,7 @@ fn greeting(network: &str, server_id: ServerId) -> Vec<u8> {
     ElectionGreeting { server_id, addresses, multi_address: false }.to_bytes().to_vec()
 }
 
-/// Retries, because an exchange may time out on a slow machine.
+/// Fetches the report of `peer` on the topic `name`. Retries, because an exchange may time out on a slow machine.
 async fn fetch(from: &TestTransport, peer: ServerId) -> bytes::Bytes {
     let retry = async {
         loop {
