@@ -79,7 +79,8 @@ impl Latch {
     /// Decrements the count, and returns the remaining count. Does nothing if the count is already zero.
     ///
     /// # Errors
-    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived, and the decrement may have been
+    ///   applied.
     /// - [`Error::Malformed`] if the znode's data is not a count.
     ///
     /// # Cancel safety
@@ -93,7 +94,8 @@ impl Latch {
         Ok(self.decode(&before)?.saturating_sub(1))
     }
 
-    /// Returns the remaining count. The value may be stale if the connected server lags behind the leader.
+    /// Returns the remaining count, or this handle's initial count if the znode does not exist. The value may be stale
+    /// if the connected server lags behind the leader.
     ///
     /// # Errors
     /// [`Error::Malformed`] if the znode's data is not a count.

@@ -44,12 +44,13 @@
 //!
 //! # Guarantees
 //!
-//! The table also shows how each recipe handles the two typical failures: the reply to a write is lost, or the session
-//! expires. *Found by GUID* means that the recipe finds its znode again by a GUID in the name or data, instead of
-//! creating a second one.
+//! The table below gives each recipe's guarantee, and how it handles the two typical failures: the reply to a write is
+//! lost, or the session expires. *Found by GUID* means that the recipe finds its znode again by a GUID in the name or
+//! data, instead of creating a second one.
 //!
 //! After an expiry the client starts a new session. Guards report their loss, while handles, streams and pending
-//! acquisitions continue. A recipe that is given a [bound](Client::bind_session) client ends with that session instead.
+//! acquisitions continue. Exceptions include tickets and the waits for a double barrier or a durable lock, which fail.
+//! A recipe that is given a [bound](Client::bind_session) client ends with that session instead.
 //!
 //! | Recipe | Guarantee | Curator / Kazoo equivalent | After a lost reply | After session expiry | Tested with |
 //! | --- | --- | --- | --- | --- | --- |
@@ -82,9 +83,10 @@
 //! Types from other crates that appear in the API, such as [`Bytes`], [`Acl`] and [`Stat`], are re-exported here, so an
 //! application needs no direct dependency on `bytes` or `menagerie-core`.
 //!
-//! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later; [`master_worker`] needs 3.6. To test your
-//! program against a server that drops connections and replies, enable the `testing` feature and see the
-//! [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing) module.
+//! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later; [`master_worker`], [`Cache`] and the
+//! resolver in `discovery` need 3.6. To test your program against a server that drops connections and replies, enable
+//! the `testing` feature and see the [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing)
+//! module.
 //!
 //! The crate compiles on Linux, macOS and Windows, but `testing` embeds the server and needs Unix. Only Linux is
 //! tested.

@@ -102,7 +102,8 @@ impl BarrierHandle {
 
     /// Raises a barrier that stays up until it is lifted, even after this session or process ends.
     ///
-    /// Also succeeds if the barrier is already up, including when another process holds it through a guard.
+    /// Also succeeds if the barrier is already up. If a process holds it through a guard, this call changes nothing,
+    /// and the barrier still ends with that guard or its session.
     ///
     /// # Errors
     /// [`Error::Client`] if the server rejects the request.

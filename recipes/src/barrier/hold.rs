@@ -114,7 +114,8 @@ impl BarrierGuard {
     /// Lifts the barrier and waits until its znode is deleted.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the barrier was no longer up.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the barrier was no longer up, or if no server has responded
+    ///   for so long that the session may have expired.
     /// - [`Error::Client`] if the server rejects the delete.
     ///
     /// # Cancel safety

@@ -13,8 +13,8 @@
 //! * **Guarantee.** A waiter proceeds only once it finds no barrier znode. If the barrier is raised again
 //!   before the waiter rechecks it, the waiter keeps waiting.
 //! * **Failures.** A held barrier ([`Barrier::hold`]) is lifted when its holder's session ends. A raised barrier
-//!   ([`Barrier::raise`]) stays up until it is lifted explicitly. Waiters keep waiting across disconnects, and fail if
-//!   their session expires. A lost reply never creates a second barrier.
+//!   ([`Barrier::raise`]) stays up until it is lifted explicitly. Waiters keep waiting across disconnects and session
+//!   expiry. A lost reply never creates a second barrier.
 //! * **Fencing.** The holder has a [fencing token](crate::HeldResource::token). Waiters have none: the barrier may be
 //!   raised again right after a wait returns.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a

@@ -42,7 +42,7 @@
 //!
 //! - One persistent watch, regardless of the number of znodes. The cache never writes.
 //! - Memory for every cached znode.
-//! - One read per change, and one read per znode after each reconnect.
+//! - One read per change. After each reconnect, one read per znode and one listing per znode that has children.
 //! - Time per change that is logarithmic in the number of znodes. Snapshots share their unchanged parts.
 //!
 //! # Limitations
@@ -102,8 +102,8 @@ impl<T: Send + Sync + 'static> Cache<T> {
     /// Waits until the whole subtree has been loaded once without a disconnection.
     ///
     /// # Errors
-    /// Returns [`Error::Client`] if the client was closed, or if the server does not support persistent watches (before
-    /// ZooKeeper 3.6).
+    /// Returns [`Error::Client`] if the client was closed or the server rejects the watch, and `Error::Unsupported` if
+    /// the server has no persistent watches (before ZooKeeper 3.6).
     ///
     /// # Cancel safety
     /// This method is cancel safe.

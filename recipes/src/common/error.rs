@@ -54,7 +54,8 @@ pub enum Error {
     /// A timed-out acquisition leaves no znode behind, unless it was reclaiming a durable lock. A timed-out write, such
     /// as a queue put or a migration step, may have been applied.
     ///
-    /// Shutdown steps also fail with this error once no server has responded for a session timeout.
+    /// Some calls that take no timeout and may run during shutdown, such as lifting a barrier, also fail with this
+    /// error once no server has responded for a session timeout.
     #[error("timed out after {after:?} waiting for {path}{}", reason_suffix(unavailable_reason.as_ref()))]
     Timeout {
         /// The path that was waited for.
@@ -255,7 +256,7 @@ fn reason_suffix(unavailable_reason: Option<&ClientUnavailableReason>) -> String
     unavailable_reason.map(|unavailable_reason| format!(": {unavailable_reason}")).unwrap_or_default()
 }
 
-/// Like [`Error::is_session_over`], but for a client error.
+/// Returns `true` if a request failed because the session expired, the client was closed or authentication failed.
 pub(crate) fn is_session_over(error: &client::Error) -> bool {
     error.is_session_expired() || error.is_closed() || error.is_auth_failed()
 }
@@ -343,7 +344,8 @@ pub enum LossReason {
     /// A server reported that the session has expired.
     #[error("the session has expired")]
     SessionExpired,
-    /// The session can no longer be used, for example because the client was closed or its runtime shut down.
+    /// The session can no longer be used, for example because the client was closed or its runtime shut down. Also
+    /// reported if the server refuses to let the holder read its own znode, because a deletion could not be detected.
     #[error("the client was closed")]
     SessionClosed,
     /// Another client deleted the znode.

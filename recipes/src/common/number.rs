@@ -59,8 +59,8 @@ pub(crate) fn synthetic_number(zxid: Zxid, index: usize) -> SequenceNumber {
     SequenceNumber::from(short_synthetic_number(zxid)) * NUMBERS_PER_ZXID + index as SequenceNumber
 }
 
-/// Like [`synthetic_number`], but without the five index digits. For callers that create at most one znode per
-/// transaction.
+/// Returns a 19-digit sort key derived from `czxid`: a [`synthetic_number`] without its five index digits. It is unique
+/// only if the caller creates at most one znode per transaction.
 pub(crate) fn short_synthetic_number(czxid: Zxid) -> u64 {
     SYNTHETIC_BASE + czxid.0.unsigned_abs()
 }
@@ -77,8 +77,8 @@ pub(crate) fn children_created(parent: &Stat) -> SequenceNumber {
     SequenceNumber::from(parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2)
 }
 
-/// Returns the sequence suffix for a znode that replaces the one with suffix `digits` and this `czxid`, and keeps its
-/// position in the order.
+/// Returns the sequence suffix that lets a new znode take the queue position of an old one, given the old znode's
+/// suffix `digits` and its `czxid`. The suffix stays the same, unless it was assigned after the counter overflowed.
 pub(crate) fn replacement_digits(digits: &str, czxid: Zxid) -> String {
     if parse(digits).is_some_and(is_overflowed) { synthetic_number(czxid, 0).to_string() } else { digits.to_owned() }
 }

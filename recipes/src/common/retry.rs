@@ -6,11 +6,12 @@ use menagerie_core::client::{Call, Client, Error};
 use menagerie_core::wire::ErrorCode;
 use tokio::time::Instant;
 
-/// The delay between retries. The client already holds requests back while it is disconnected, so this only prevents a
-/// tight loop against a server that fails requests immediately.
+/// The delay between retries, and the first delay of a `Backoff`. The client already holds requests back while it is
+/// disconnected, so this only prevents a tight loop against a server that fails requests immediately.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// The delay before a request that a read-only or overloaded server has refused is repeated. Such a state lasts.
+/// The delay before retrying a request that a read-only or throttling server has refused. It is longer than
+/// `RETRY_DELAY`, because the server usually stays in that state for a while.
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// The upper limit of the exponential backoff.
@@ -104,7 +105,7 @@ pub(crate) async fn children_or_empty(client: &Client, directory: &str) -> Resul
 
 /// Returns `true` if `directory` has a child whose name satisfies `is_match`. Retries like [`until_answered`].
 ///
-/// Stops at the first page that has a match. The result was correct at some time during the call.
+/// Lists the children page by page, and stops at the first match. The result was correct at some time during the call.
 pub(crate) async fn has_child(
     client: &Client,
     directory: &str,
@@ -123,6 +124,7 @@ pub(crate) async fn has_child(
     if !has_other_children {
         return Ok(false);
     }
-    // Pages are not a snapshot: they can miss both a match that is deleted and one that was created before that.
+    // A paged listing is not a snapshot. If one match is created and another is then deleted, it can miss both,
+    // although a match existed throughout. Confirm the result with one atomic listing.
     Ok(children_or_empty(client, directory).await?.iter().any(|name| is_match(name)))
 }

@@ -1,5 +1,5 @@
-//! An estimate of the server's clock, which all clients share: the `mtime` of a recent write plus the local time
-//! elapsed since.
+//! An estimate of the server's clock, which gives all clients a common time base. The estimate is the `mtime` of a
+//! recent write plus the local time elapsed since its reply.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};

@@ -109,6 +109,7 @@ impl Counter {
     /// - [`Error::Indeterminate`] if it is unknown whether the addition was applied. See the [module
     ///   documentation](super).
     /// - [`Error::Invalid`] if the value would overflow. The counter is unchanged.
+    /// - `Error::Malformed` if the znode's data does not match the counter's layout.
     ///
     /// # Cancel safety
     /// If the future is dropped, the addition may or may not be applied.
@@ -137,7 +138,8 @@ impl Counter {
         self.update(description, move |pre| (pre == expected).then_some(number)).await
     }
 
-    /// Replaces the value with the result of `next`. Returns `None` without writing if `next` does.
+    /// Atomically replaces the value with the result of `next`. If `next` returns `None`, leaves the value unchanged
+    /// and returns `None`.
     async fn update(
         &self,
         description: String,
@@ -146,7 +148,8 @@ impl Counter {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let Counter { layout, without_receipts, parents, .. } = *self;
         let register = BatchingCasRegister { client, path: self.path.clone(), without_receipts, parents };
-        // The errors are discarded here and produced again below, with the path.
+        // A decode or overflow error only skips the write here. The last two lines repeat the computation and report
+        // the error with the path.
         let apply = move |data: &Bytes| layout.encode("", next(layout.decode("", data).ok()?)?).ok();
         let before = register.update(description, layout.encode(&self.path, 0)?, apply).await?;
         let pre = layout.decode(&self.path, &before)?;

@@ -27,8 +27,8 @@
 //! the receipt prevents it from being applied twice.
 //!
 //! An update fails with [`Error::Indeterminate`](crate::Error::Indeterminate) if the session ends before the reply
-//! arrives and the znode does not show that the write was lost. Otherwise it continues in the new session.
-//! With [`Counter::without_receipts`], any lost reply can cause this error.
+//! arrives and the znode's version and data do not rule out that the write was applied. Otherwise it continues in the
+//! new session. With [`Counter::without_receipts`], any lost reply can cause this error.
 //!
 //! # Fencing
 //!

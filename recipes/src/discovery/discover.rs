@@ -20,8 +20,8 @@ use crate::watch::mirror::CacheEvent;
 ///
 /// Created by [`ServiceResolver::into_discover`]. Each key is the path of an instance's znode.
 ///
-/// - An instance is inserted if it is enabled and passes the resolver's filters. It is removed when that ends, or when
-///   it unregisters. Any other update of its record removes it and inserts a new service.
+/// - An instance is inserted if it is enabled and passes the resolver's filters. It is removed when it is disabled,
+///   fails a filter or unregisters. Any other update of its record removes it and inserts a new service.
 /// - While the client is disconnected, there are no changes, so the balancer keeps its services.
 /// - An instance that cannot be read or decoded is logged and left out, because a balancer treats any error as fatal.
 /// - The stream yields an error only when no more changes can follow, for example because the client was closed.

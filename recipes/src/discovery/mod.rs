@@ -20,12 +20,13 @@
 //! # Guarantees
 //!
 //! An instance is registered exactly once for as long as its [`RegistrationGuard`] is alive, including across
-//! reconnects. Within a session, the znode is updated in place and never recreated, so other clients do not see the
-//! instance disappear and reappear. A [`ServiceResolver`] caches all instances of a service and tracks every change.
+//! reconnects. Within a session, the znode is updated in place, and recreated only if another client deletes it, so
+//! resolvers do not see the instance disappear and reappear. A [`ServiceResolver`] caches all instances of a service
+//! and tracks every change.
 //!
 //! # Failure handling
 //!
-//! - If a process dies, its instances are removed when its session expires.
+//! - If a process dies, its instances are removed when its session expires, unless their type is `Permanent`.
 //! - If the session expires while the process is running, the instance is registered again in a new session.
 //! - While disconnected, a resolver keeps picking from its cached instances, because a possibly stale instance is more
 //!   useful than none. Report instances that fail, and the resolver excludes them for a while (see
@@ -37,8 +38,9 @@
 //!
 //! # Znode layout
 //!
-//! Each instance is an ephemeral znode `<base>/<service>/<instance id>`. It holds the JSON form of Curator's
-//! `ServiceInstance` (curator-x-discovery), so Java and Rust processes can discover each other.
+//! Each instance is a znode `<base>/<service>/<instance id>`, which is ephemeral unless the instance is `Permanent`. It
+//! holds the JSON form of Curator's `ServiceInstance` (curator-x-discovery), so Java and Rust processes can discover
+//! each other.
 //!
 //! The `enabled` field is written only when it is `false`, because Curator before 4.1, and later versions in
 //! compatibility mode, do not recognize it. A payload serialized from a Java class has a `@class` field, which serde

@@ -59,7 +59,8 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
     /// Sets the behavior when another session has registered the same service name and instance ID.
     ///
     /// The default is [`OnConflict::Replace`], so a process that restarts with the same ID does not have to wait for
-    /// its old session to expire.
+    /// its old session to expire. A `Permanent` instance always adopts an existing persistent znode, regardless of this
+    /// option.
     #[must_use]
     pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
         self.on_conflict = on_conflict;
@@ -155,7 +156,8 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
 
     /// Returns a receiver that tracks whether the instance is currently registered.
     ///
-    /// The instance is not registered between a session expiry and the start of the next session.
+    /// The status is `Absent` after a session expiry until the instance is registered again, after another client has
+    /// deleted its znode, and while another session's registration has the same ID.
     pub fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.node.status()
     }

@@ -244,7 +244,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for Res
     /// - [`Error::Invalid`] if the service name is not a valid znode name.
     /// - [`Error::Path`] if the base path is invalid.
     /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
-    /// - [`Error::Client`] if the instances cannot be loaded.
+    /// - [`Error::Client`] if the instances cannot be loaded, or `Error::Unsupported` if the server is older than
+    ///   ZooKeeper 3.6.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.open())
     }

@@ -88,8 +88,9 @@ struct LeavingBarrierMember {
 impl LeavingBarrierMember {
     /// Waits until the whole generation has left.
     ///
-    /// The member with the lowest name leaves last and watches the highest. All others leave immediately and watch the
-    /// lowest. Each departure therefore wakes at most one member, until the final one wakes all.
+    /// The member with the lowest name deletes its znode last, and meanwhile watches the member with the highest name.
+    /// All others delete theirs immediately and watch the lowest. Each deletion therefore wakes at most one member,
+    /// until that of the lowest wakes all.
     async fn wait_for_all(mut self) -> Result<(), Error> {
         loop {
             let others = self.others().await?;

@@ -6,7 +6,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use crate::common::error::Error;
 use crate::common::retry::{self, await_or_retry, until_answered};
 
-/// The name of the child that exists while a generation is inside.
+/// The name of the child that exists while a generation (the members admitted by one opening) is inside the barrier.
 const READY: &str = "ready";
 
 /// The data written to the barrier znode at each opening. Only the write matters, not the value.
@@ -15,7 +15,8 @@ const OPENED: &str = "open";
 /// writes twice to skip it.
 const VERSION_BEFORE_ANY: i32 = -2;
 
-/// Returns the path of the `ready` znode, which exists while a generation is inside.
+/// Returns the path of the `ready` znode, which exists from the opening of the barrier until the admitted members have
+/// left.
 pub(super) fn ready_path(directory: &str) -> String {
     path::join(directory, READY)
 }
@@ -25,7 +26,8 @@ pub(super) fn ready_path(directory: &str) -> String {
 pub(super) struct DoubleBarrierState {
     /// The names of the member znodes, sorted.
     pub(super) members: Vec<String>,
-    /// The data version of the barrier znode, which changes at each opening. Both multis are conditional on it.
+    /// The data version of the barrier znode, which changes at each opening. The multis in `open` and `close` are
+    /// conditional on it.
     version: i32,
     /// The zxid of the last opening, if any.
     pub(super) opened: Option<Zxid>,
@@ -48,8 +50,8 @@ impl DoubleBarrierState {
 
     /// Tries to open the barrier for all current members.
     ///
-    /// Has no effect if the barrier was opened after this state was read, or if one of `required` has left. The caller
-    /// must read the state again to learn the outcome.
+    /// Has no effect if the barrier was opened after this state was read, if `ready` exists, or if one of `required`
+    /// has left. The caller must read the state again to learn the outcome.
     pub(super) async fn open(&self, client: &Client, directory: &str, required: &[String]) -> Result<(), Error> {
         let mut multi = client.multi().set_data(directory, OPENED, Version::Is(self.version));
         if self.version == VERSION_BEFORE_ANY {
@@ -82,7 +84,8 @@ async fn ignore_races<T>(outcome: Result<T, menagerie_core::client::Error>) -> R
     Ok(())
 }
 
-/// Returns the `members` whose znodes were created before `zxid`. The reads are pipelined in one round trip.
+/// Returns the `members` whose znodes still exist and were created before `zxid`. The reads are pipelined in one round
+/// trip.
 pub(super) async fn created_before(
     client: &Client,
     directory: &str,

@@ -59,7 +59,8 @@ impl LeadershipGuard {
         self.held.token()
     }
 
-    /// Returns a cloneable context for the leader's work. The context does not keep the leadership alive.
+    /// Returns a cloneable context for the leader's work. The context does not keep the leadership alive. Once it has
+    /// reported a loss it stays lost, so get a new one after `regain`.
     pub fn context(&self) -> LeaderContext {
         LeaderContext {
             client: self.held.client().clone(),
@@ -111,7 +112,8 @@ impl LeadershipGuard {
     /// Resigns, and waits until the next candidate can become the leader.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the leadership was already lost.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the leader's znode was already gone, or if no server has
+    ///   responded for so long that the session may have expired.
     /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
     ///
     /// # Cancel safety

@@ -23,7 +23,8 @@ use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
 use crate::watch::state_watcher::{ZnodeStateSource, ZnodeStateWatcher};
 
-/// How many candidates from the last listing an observer tries before it lists again: the old leader and its successor.
+/// How many names from its cached candidate list an observer reads before it lists the children again. Two covers a
+/// normal handover: the old leader, which is gone, and its successor.
 const MAX_CACHED_ATTEMPTS: usize = 2;
 
 /// Information about the current leader of an election.
@@ -61,7 +62,7 @@ pub struct LeaderInfo {
 /// proclaims data, but not when other candidates join or leave.
 ///
 /// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
-/// stream ends when the client is closed or the server rejects a read.
+/// stream ends when the client is closed, the server rejects a read, or znodes of another recipe or profile appear.
 ///
 /// The watches are removed once the watcher and all its receivers are dropped.
 ///

@@ -215,7 +215,8 @@ where
     }
 }
 
-/// Runs one term: joins the queue, waits for the leadership, runs the work and resigns.
+/// Runs one term: joins the queue, waits for the leadership, runs the work and resigns. If the leadership is regained
+/// after a disconnect, the work restarts in the same term.
 async fn run_term<F, W, R>(
     candidate: &CandidateOptions,
     client: &Client,
@@ -249,7 +250,8 @@ where
             done = work(leadership.context().with_shutdown(shutdown)) => Ok(done),
         };
         // Check again: another thread can record the loss after `lost` was polled, and the work may have returned
-        // because of that loss. Only `Break` counts regardless, because it ends the run.
+        // because of that loss. After a loss, `Continue` therefore counts as a cancellation. `Break` still ends the
+        // run.
         let done = done.and_then(|done| match leadership.lost().loss() {
             Some(loss) if done.is_continue() => Err(loss),
             _ => Ok(done),

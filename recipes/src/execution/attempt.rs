@@ -24,7 +24,7 @@ pub(crate) async fn run_attempt<T>(
     AssertUnwindSafe(limited).catch_unwind().await.unwrap_or_else(|panic| Err(panic_error(&*panic)))
 }
 
-/// Converts the payload of a handler's panic.
+/// Converts the payload of a handler's panic into a retryable error that includes the panic message.
 pub(crate) fn panic_error(panic: &(dyn Any + Send)) -> HandlerError {
     let message = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     format!("the handler panicked: {}", message.unwrap_or("no message")).into()

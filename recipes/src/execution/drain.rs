@@ -12,7 +12,7 @@ use crate::common::shutdown::ShutdownSignal;
 /// seconds that Kubernetes allows after `SIGTERM`.
 pub(crate) const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
-/// How long each of the last steps of a shutdown waits for a server.
+/// How long a shutdown waits for each of its final steps, such as storing job outcomes, in case no server responds.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A consumer of jobs that [`run_and_drain`] can shut down.
@@ -30,7 +30,8 @@ pub(crate) trait DrainableJobConsumer {
     fn cancel_running(&mut self);
 }
 
-/// Runs `consumer` until `shutdown`, and then drains it. Returns at most `grace_period` plus [`FLUSH_TIMEOUT`] later.
+/// Runs `consumer` until `shutdown` is requested, then gives its running handlers `grace_period` to finish and cancels
+/// the rest. Returns at most `grace_period` plus [`FLUSH_TIMEOUT`] after the request.
 pub(crate) async fn run_and_drain(
     consumer: &mut impl DrainableJobConsumer,
     shutdown: &ShutdownSignal,

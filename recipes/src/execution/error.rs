@@ -4,7 +4,8 @@ use std::any::Any;
 use std::error::Error;
 use std::fmt::Display;
 
-/// The error of a handler. The job is retried unless the error is [permanent](HandlerError::permanent).
+/// The error of a handler. A queue consumer or worker retries the job while it has attempts left, unless the error is
+/// [permanent](HandlerError::permanent). A schedule does not retry a failed run.
 ///
 /// The `?` operator converts any value that implements [`Display`], including `Box<dyn Error>` and `anyhow::Error`.
 /// For this reason `HandlerError` itself implements neither `Display` nor `Error`.

@@ -8,7 +8,7 @@ use crate::common::random;
 /// A limit on attempts, and an exponential backoff with jitter between them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RetryPolicy {
-    /// The number of attempts, including the first one.
+    /// The maximum number of attempts, including the first one.
     pub(crate) max_attempts: u32,
     /// The backoff after the first failure. It doubles with each further failure.
     pub(crate) backoff: Duration,
@@ -24,7 +24,8 @@ impl Default for RetryPolicy {
 impl RetryPolicy {
     /// Returns the delay before the next attempt, or `None` if the job must go to the dead letters.
     ///
-    /// `failures` includes the attempt that ended with `error`. The delay is between half of the backoff and all of it.
+    /// `failures` includes the attempt that ended with `error`. The delay is a random 50% to 100% of the exponential
+    /// backoff.
     pub(crate) fn next_delay(&self, failures: u32, error: &HandlerError) -> Option<Duration> {
         if error.is_permanent() || failures >= self.max_attempts {
             return None;

@@ -118,6 +118,7 @@ impl<T: 'static> IntoFuture for GroupJoinBuilder<T> {
     /// - [`Error::Invalid`] if the id is not a valid znode name.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
     /// - [`Error::Client`] if the server rejects the create.
+    /// - `Error::Timeout` if the timeout elapses, for example while another session uses the id.
     ///
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
@@ -169,7 +170,8 @@ impl<T> GroupMemberGuard<T> {
 
     /// Replaces the member's payload, and waits until it or a newer payload has been written.
     ///
-    /// If the session has expired, waits for the next session.
+    /// If the session has expired, waits for the next session. If another session has taken over the id, waits until
+    /// the id is free again.
     ///
     /// # Errors
     /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode is no longer maintained.

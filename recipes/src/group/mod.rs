@@ -12,8 +12,8 @@
 //! ```
 //!
 //! * **Guarantee.** At most one member has a given id at a time. A member stays in the list, with the payload that it
-//!   set last, as long as its handle exists and it has a session. The list reflects a recent state. Observers may miss
-//!   short-lived states, but always see the latest one.
+//!   set last, as long as its handle exists, it has a session, and no other session has taken over its id. The list
+//!   reflects a recent state. Observers may miss short-lived states, but always see the latest one.
 //! * **Failures.** A member that dies leaves the list when its session expires. A running member rejoins automatically
 //!   if its session expires or its znode is deleted ([`GroupMemberGuard::status`]). Observers also continue in a new
 //!   session. A lost reply never creates a second znode. If another session uses the same id, the member waits or

@@ -10,8 +10,8 @@ use crate::common::error::{Error, LossReason};
 
 /// A number that increases with each new holder of a lock.
 ///
-/// The token is the czxid of the holder's znode. Unlike the sequence number in the znode's name, it keeps increasing
-/// when the lock's parent znode is deleted and recreated.
+/// The token is the czxid of the znode with which the holder joined the queue. Unlike the sequence number in the
+/// znode's name, it keeps increasing when the lock's parent znode is deleted and recreated.
 ///
 /// A token protects an external resource only if that resource remembers the highest token it has seen and rejects
 /// lower ones. To protect writes to znodes, use [`LockGuard::fenced`](crate::lock::LockGuard::fenced) instead, which
@@ -75,7 +75,8 @@ pub struct FencedMulti {
     writes: MultiBuilder,
     /// The guard's znode paths, for error messages.
     path: String,
-    /// A znode that must also have this version. The check comes last, so it does not shift the caller's indices.
+    /// The path and required version of a further znode that the guard depends on. The check is the multi's last
+    /// operation, so it does not shift the indices of the caller's operations.
     version_check: Option<(String, i32)>,
 }
 
@@ -86,7 +87,8 @@ impl FencedMulti {
         FencedMulti { path: held.join(", "), writes: client.multi_while(held), version_check: None }
     }
 
-    /// Makes the hold also depend on the version of the znode at `path`.
+    /// Also requires that the znode at `path` has `version`. If it is missing or has another version, `commit` reports
+    /// the guard as lost.
     pub(crate) fn while_version(self, path: String, version: i32) -> Self {
         FencedMulti { version_check: Some((path, version)), ..self }
     }

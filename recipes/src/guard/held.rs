@@ -142,14 +142,15 @@ impl HeldResource {
         held
     }
 
-    /// Returns the options for a hold that continues this one, with only the remaining part of the lease.
+    /// Returns this hold's options with the lease shortened to its remaining time, for a new hold that replaces this
+    /// one.
     pub(crate) fn remaining_options(&self) -> HoldOptions {
         let lease = self.lease.as_ref().map(|(end, _)| end.saturating_duration_since(Instant::now()));
         HoldOptions { lease, ..self.hold_options }
     }
 
-    /// Replaces the fencing token with that of the hold that this one continues, which had the same position in the
-    /// queue.
+    /// Overrides the fencing token. A reclaimed or downgraded lock has a new znode at the same queue position, and must
+    /// keep the old znode's token.
     pub(crate) fn with_token(mut self, token: FencingToken) -> Self {
         self.token = token;
         self
@@ -307,8 +308,9 @@ impl HeldResource {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the znode was already gone, or if no server has responded for
     ///   so long that it may be.
-    /// - [`Error::Timeout`] if no server has responded for that long and the hold is durable, so that it still exists.
-    /// - [`Error::Client`] if the server rejects the delete.
+    /// - [`Error::Timeout`] if no server has responded for a session timeout and the hold is durable, so its znode may
+    ///   still exist.
+    /// - [`Error::Client`] if the server rejects the delete, or the client was closed.
     pub(crate) fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let HeldResource { client, path, cleanup, monitor, .. } = self;
         // The reason to report if the znode turns out to be missing.
@@ -328,8 +330,8 @@ impl HeldResource {
         }
     }
 
-    /// Ends the hold from outside: notifies the holder with `loss`, then deletes the znode. Both start when this method
-    /// is called. The future returns the result of the delete.
+    /// Ends the hold while another task still has the guard: notifies that task with `loss`, then deletes the znode.
+    /// Both start when this method is called. The future returns the result of the delete.
     pub(crate) fn force_release(&self, loss: LossReason) -> impl Future<Output = CleanupResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
         CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish_or_expire()

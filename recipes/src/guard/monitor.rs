@@ -37,7 +37,8 @@ pub enum LossPolicy {
     Expired,
 }
 
-/// [`valid_until`] subtracts the session timeout divided by this, to allow for clock drift and scheduling delays.
+/// Sets the safety margin of [`valid_until`] to a tenth of the session timeout. The margin allows for clock drift and
+/// scheduling delays.
 const MARGIN_DIVISOR: u32 = 10;
 
 /// Returns the time until which the session is known to be alive, or `None` before a session is established and after
@@ -123,7 +124,7 @@ pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: Ow
     node_loss_after_read(client, node, read).await
 }
 
-/// Like [`node_loss`], but starts from the result of a completed read.
+/// Resolves when `node` is lost, as [`node_loss`] does. `read` is the result of the `getData` that set the first watch.
 async fn node_loss_after_read(
     client: WeakClient,
     node: OwnedNode,
@@ -258,8 +259,8 @@ impl LossNotifier {
     }
 }
 
-/// Reports `LossReason::SessionClosed` if the monitor task is dropped, which happens when the client's runtime shuts
-/// down.
+/// Reports `LossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens when
+/// the client's runtime shuts down.
 struct LossOnDrop(LossNotifier);
 
 impl Drop for LossOnDrop {
@@ -280,8 +281,9 @@ async fn monitor<T>(
     let (released, changes) = (notifier.lost(), states.clone());
     tokio::select! {
         biased;
-        // The znode is about to be deleted. Keep the watch until then: letting it fire saves a `removeWatches` request,
-        // and the event arrives before the delete's reply. If the delete fails, the watch is removed here.
+        // The guard was released or revoked, so its znode is about to be deleted. Keep the watch until then: letting it
+        // fire saves a `removeWatches` request, and the event arrives before the delete's reply. If the delete fails,
+        // the watch is removed here.
         _released = released => drop(removed.await),
         loss = &mut node_loss => notifier.notify(loss),
         loss = state_loss(&mut states, policy) => notifier.notify(loss),

@@ -13,8 +13,8 @@ const HEADER_PREFIX: &str = "__DURABLE__";
 pub(crate) struct DurableLockOwnerHeader {
     /// The owner's name. It is not empty and contains no newline.
     pub(crate) owner: String,
-    /// The fencing token of the hold that this znode continues. `None` for the original znode, whose token is its own
-    /// czxid.
+    /// The fencing token of the original znode, if `reclaim` has replaced it with this one. `None` for the original
+    /// znode, whose token is its own czxid.
     pub(crate) token: Option<FencingToken>,
 }
 

@@ -9,11 +9,11 @@ use menagerie_core::wire::path;
 use tokio::task;
 use tracing::warn;
 
-/// The name of the only recipe that is checked for reentry. The check is per task, because different tasks may share a
-/// session and wait for each other.
+/// The name of the only recipe that warns when a task waits for a resource that it already holds. The check is per
+/// task, because different tasks may share a session and wait for each other.
 const RECIPE: &str = "lock";
 
-/// The locks that one session holds, as pairs of the server path (including any chroot) and the acquiring task.
+/// The locks that one session holds, as pairs of the lock's parent znode (including any chroot) and the acquiring task.
 #[derive(Debug, Default)]
 struct HeldLocks(Mutex<HashSet<(String, TaskOrThread)>>);
 

@@ -38,7 +38,8 @@ pub(crate) async fn wait_for_request(
     Err(Error::lost(paths.first().copied().unwrap_or_default(), loss))
 }
 
-/// Like [`wait_for_request`], but returns `None` if one of the znodes is deleted or the session ends first.
+/// Waits for a revocation request on any of `paths`. Returns `None` if one of the znodes is deleted or cannot be read,
+/// or the session ends first.
 async fn next_request(client: WeakClient, paths: &[&str]) -> Option<RevocationRequest> {
     let each = paths.iter().map(|path| Box::pin(next_request_at(client.clone(), path)));
     select_all(each).await.0
@@ -74,7 +75,8 @@ pub(crate) struct AutoReleaseHandle {
     _cancel: oneshot::Sender<()>,
 }
 
-/// Releases a hold `after` a revocation request arrives: notifies the holder, then deletes its znodes.
+/// Spawns a task that waits for a revocation request and then for the grace period `after`. The task then notifies the
+/// holder and deletes the znodes at `paths`.
 pub(crate) fn release_on_request(
     client: &Client,
     paths: Vec<String>,
@@ -91,7 +93,7 @@ pub(crate) fn release_on_request(
     })
 }
 
-/// Releases a hold at time `end`, in the same way as [`release_on_request`].
+/// Spawns a task that ends a lease at time `end`: it notifies the holder and deletes the znodes at `paths`.
 pub(crate) fn release_at(
     client: &Client,
     paths: Vec<String>,

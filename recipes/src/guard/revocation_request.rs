@@ -28,7 +28,8 @@ pub struct RevocationRequest {
 /// How a revocation request is combined with the existing data of the holder's znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RevocationFormat {
-    /// The request replaces the payload, as in Curator. Curator's locks recognize it if there is no reason.
+    /// The request replaces the payload, as in Curator. Curator's locks recognize it only if the request's `reason` is
+    /// empty.
     Replace,
     /// The request is appended on separate lines. Used where the payload identifies the holder.
     Append,

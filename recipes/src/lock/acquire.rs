@@ -60,9 +60,9 @@ impl LockBuilder {
     /// Does not wait for other contenders. The timeout still limits the requests to the server.
     ///
     /// # Errors
-    /// In addition to the usual errors, fails with [`Error::Client`] (`NOAUTH`) if the ACL of the lock's path allows
-    /// creating children but not deleting them. The contender's znode then remains until the session ends, and blocks
-    /// later contenders.
+    /// Besides timeouts and other rejected requests, this fails with [`Error::Client`] (`NOAUTH`) if the ACL of the
+    /// lock's path allows creating children but not deleting them. The contender's znode then remains until the session
+    /// ends, and blocks later contenders.
     pub async fn try_acquire(self) -> Result<Option<LockGuard>, Error> {
         let options = self.effective_options()?;
         let held = options.wait_timeout().apply(options.try_now(self.naming)).await?;

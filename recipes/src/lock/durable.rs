@@ -62,7 +62,7 @@ impl LockBuilder {
     /// resources therefore cannot distinguish the two processes.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if no owner was set with `durable`.
+    /// [`Error::Invalid`] if no owner was set with `durable`, or any error from waiting for the lock.
     ///
     /// # Cancel safety
     /// After an error, a timeout or cancellation, the owner still has the lock or its position in the queue, and can

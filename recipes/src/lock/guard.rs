@@ -38,8 +38,11 @@ impl LockGuard {
     /// Releases the lock, and waits until the next waiter can acquire it.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held.
-    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock's znode was already gone, or if no server has
+    ///   responded for so long that the session may have expired. For a durable lock, such an outage gives
+    ///   `Error::Timeout`.
+    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends, or
+    ///   indefinitely if the lock is durable.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.

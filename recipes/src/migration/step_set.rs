@@ -106,13 +106,15 @@ impl Migration {
 
     /// Applies the pending steps and returns their names.
     ///
-    /// If another process is applying the same set, this method waits for it. If no step is pending, it writes nothing.
+    /// If another process is applying the same set, this method waits for it, and does not return the names of the
+    /// steps that the other process applied. If no step is pending, it writes nothing.
     ///
     /// # Errors
     /// - [`Error::Migration`] if the steps do not match the records of the applied steps. Nothing is applied.
     /// - [`Error::StepRefused`] if the server rejects a step. That step has no effect, and the earlier ones stay
     ///   applied.
-    /// - [`Error::Invalid`] if a set or step name is invalid, or if two steps have the same name.
+    /// - [`Error::Invalid`] if a set or step name is not a valid znode name, if the set name ends with `-lock`, or if
+    ///   two steps have the same name.
     /// - [`Error::Path`] if a path is invalid.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server denies access to the records or the lock.

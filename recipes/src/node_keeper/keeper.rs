@@ -35,7 +35,8 @@ pub(crate) struct NodeKeeper {
     remove_tx: mpsc::UnboundedSender<ReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
-    /// The client, if the znode outlives its session.
+    /// The client whose closing must be delayed on drop so that the znode can be deleted. `None` for an ephemeral
+    /// znode, which the end of the session deletes.
     persistent_in: Option<WeakClient>,
     /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
     close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
@@ -84,13 +85,15 @@ impl NodeKeeper {
         self.status.clone()
     }
 
-    /// Returns a guard that delays the deletion on drop, for a caller that must delete a child znode first.
+    /// Returns a guard that keeps the znode in place after this `NodeKeeper` is dropped, for a caller that must delete
+    /// a child znode first.
     pub(crate) fn keep_alive(&self) -> NodeKeepAliveGuard {
         NodeKeepAliveGuard { _remove_tx: self.remove_tx.clone() }
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
-    /// written, or until the [`OutageLimit`]. Applications call this to drain before they shut down.
+    /// written. It fails if no server responds for a session timeout ([`OutageLimit`]), because applications call this
+    /// during shutdown, for example to disable a service instance.
     pub(crate) fn set(&self, data: Bytes) -> impl Future<Output = Result<(), Error>> {
         let (reply, reply_rx) = oneshot::channel();
         // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.

@@ -1,4 +1,5 @@
-//! Keeps a znode in place across deletions and session expiry. Used by `PersistentNode`, groups and service discovery.
+//! Keeps a znode in place across deletions and session expiry. Used by `PersistentNode`, groups, partitions and service
+//! discovery.
 
 pub(crate) mod keeper;
 pub(crate) mod reconcile;

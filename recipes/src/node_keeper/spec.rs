@@ -11,6 +11,9 @@ use crate::reliable_write::parents::ParentPolicy;
 
 /// How to handle a znode that another session has already created at the same path.
 ///
+/// If neither the existing znode nor the requested one is ephemeral, there is no conflict: the existing znode is
+/// adopted and its data is overwritten.
+///
 /// ```
 /// # use menagerie_core::{client::Client, embedded::Server};
 /// # #[tokio::main(flavor = "current_thread")]

@@ -44,7 +44,7 @@ pub(super) struct PartitionMember {
 /// The number of items that a member can still take.
 struct MemberCapacity {
     remaining: usize,
-    /// Whether the member's fair share has a fractional part, which allows it one extra item.
+    /// Whether the member's proportional number of items has a fractional part, which allows it one extra item.
     may_round_up: bool,
 }
 
@@ -79,13 +79,15 @@ pub(super) fn assign_items<'a>(
     assigned
 }
 
-/// Returns each member's fair share, rounded down, and the number of items left over by the rounding.
+/// Returns each member's number of items in proportion to its weight, rounded down, and the number of items left over
+/// by the rounding.
 fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<MemberCapacity>, usize) {
     let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let mut spare = items;
     let capacities = members.iter().map(|member| {
         let part = items as u128 * u128::from(member.weight);
-        // The cast is lossless because a share is at most `items`. If the total weight is 0, every share is 0.
+        // The cast is lossless because the quotient is at most `items`. If the total weight is 0, no member gets an
+        // item.
         let remaining = part.checked_div(all).unwrap_or(0) as usize;
         spare -= remaining;
         MemberCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }

@@ -85,10 +85,10 @@ impl PartitionJoinBuilder {
         self
     }
 
-    /// Sets the delay between the first membership change and the rebalance. The default is 500 ms.
+    /// Sets the delay between a membership change and the rebalance. The default is 500 ms.
     ///
     /// All changes during the delay are handled in one rebalance. If a member restarts within the delay, the other
-    /// members' items do not move.
+    /// members' items do not move. A member also waits this long for its first assignment.
     pub fn rebalance_delay(mut self, time: Duration) -> Self {
         self.rebalance_delay = time;
         self
@@ -165,6 +165,7 @@ impl IntoFuture for PartitionJoinBuilder {
     /// # Errors
     /// - [`Error::Invalid`] if the member ID or an item is not a valid znode name.
     /// - [`Error::Client`] if the server rejects the creation of the znode.
+    /// - `Error::Timeout` if the timeout elapses, for example while another session uses the ID.
     ///
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.

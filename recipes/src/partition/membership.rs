@@ -24,7 +24,7 @@ pub(super) struct MembershipSnapshot {
 /// It ends after an error. Session expiry is not an error: the stream continues in a new session.
 pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<MembershipSnapshot, Error>> + Send>>;
 
-/// Watches the directory `members`. After a change, waits for `rebalance_delay` before rereading it, so that further
+/// Watches the directory `members`. Waits for `rebalance_delay` before each read, including the first, so that further
 /// changes are batched.
 pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> MembershipStream {
     let children = ChildrenCache::new(client.bind_session(), members);
@@ -33,7 +33,7 @@ pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Du
 }
 
 struct MembershipWatcher {
-    /// The application's handle.
+    /// The client as the application passed it. It provides the next session after an expiry.
     client: Client,
     children: ChildrenCache,
     rebalance_delay: Duration,

@@ -23,8 +23,8 @@
 //! items stop changing, each item is eventually held by the member that it is assigned to.
 //!
 //! Each member computes the assignment locally from the IDs and weights of the current members. All members get the
-//! same result, provided that they use the same items. Each member gets its fair share, rounded up or down. When a
-//! member joins or leaves, its own items move, but few others do.
+//! same result, provided that they use the same items. Each member gets a number of items in proportion to its weight,
+//! rounded up or down. When a member joins or leaves, its own items move, but few others do.
 //!
 //! # Failure handling
 //!

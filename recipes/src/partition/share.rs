@@ -59,7 +59,7 @@ impl PartitionShareGuard {
         &self.item
     }
 
-    /// Returns a future that resolves when the item is reassigned or this member is leaving.
+    /// Returns a future that resolves when the item is reassigned or removed, or this member leaves or fails.
     ///
     /// Finish your work on the item and release the share. If that takes longer than
     /// [`PartitionJoinBuilder::release_within`](super::PartitionJoinBuilder::release_within), the share is lost with
@@ -94,7 +94,8 @@ impl PartitionShareGuard {
     /// Releases the item and waits until another member can acquire it.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the item was no longer held.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the item was no longer held. If the share was lost through a
+    ///   disconnect and not recalled, the member keeps the lock if it still can, and yields a new share.
     /// - [`Error::Client`] if the server rejects the deletion of the lock znode. The znode then stays until the session
     ///   ends.
     ///

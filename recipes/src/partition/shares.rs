@@ -174,7 +174,7 @@ impl PartitionShareStream {
     /// Leaves the partition gracefully.
     ///
     /// All shares are recalled, and the items are reassigned to the other members. This method waits until the member's
-    /// znode is deleted and every share has been released or, after its timeout, revoked.
+    /// znode is deleted and every share has been released, or revoked because `release_within` elapsed.
     ///
     /// # Errors
     /// - [`Error::Client`] if the server rejects the deletion of the member's znode. The znode then stays until the
@@ -254,7 +254,8 @@ pub struct PartitionMemberHandle {
 }
 
 impl PartitionMemberHandle {
-    /// Same as [`PartitionShareStream::set_items`].
+    /// Replaces the set of items and rebalances, like [`PartitionShareStream::set_items`]. Has no effect if the member
+    /// has left.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if an item is not a valid znode name. The items are then unchanged.
