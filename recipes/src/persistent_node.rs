@@ -12,7 +12,9 @@
 //! ```
 //!
 //! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
-//!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data.
+//!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data. If
+//!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
+//!   ends the maintenance.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.
@@ -149,7 +151,7 @@ impl PersistentNode {
         if let Some(touching) = self.touching {
             let (removed, done) = oneshot::channel();
             if touching.send(removed).is_ok() {
-                // No value is ever sent. The sender is dropped once the child has been deleted.
+                // No value is ever sent. The sender is dropped once the attempt to delete the `touch` child has ended.
                 drop(done.await);
             }
         }

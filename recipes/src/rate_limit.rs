@@ -18,8 +18,9 @@
 //!
 //! # Failure handling
 //!
-//! A permit is taken only once it is available, so a caller that stops waiting or dies consumes nothing. A permit that
-//! was taken is never returned. A lost reply never consumes a second permit.
+//! A permit is taken only once it is available, so a caller that stops waiting or dies consumes nothing, unless the
+//! write that takes its permit was already sent. A permit that was taken is never returned. A lost reply never consumes
+//! a second permit.
 //!
 //! # Fencing
 //!
@@ -28,8 +29,9 @@
 //!
 //! # Cost
 //!
-//! Taking permits costs one read and two writes. Concurrent callers on one client share these requests, even if they
-//! use separate handles. While no permit is available, each waiting client reads once per permit.
+//! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one write and one
+//! read, on a handle's first use and then at most once a minute. Concurrent callers on one client share these requests,
+//! even if they use separate handles. While no permit is available, each waiting client reads once per permit.
 //!
 //! # Znode layout
 //!
@@ -114,7 +116,7 @@ impl RateLimit {
     ///
     /// # Cancel safety
     /// Dropping the future while it waits consumes no permit. If the write that takes its permit was already sent, the
-    /// permit goes to the next waiting caller on this client, if there is one.
+    /// permit goes to another caller on this client that was already waiting, or else is lost.
     pub async fn acquire(&self) -> Result<(), Error> {
         self.request(true).await.map(drop)
     }
@@ -144,7 +146,8 @@ impl RateLimit {
         across_sessions(&client, request).await
     }
 
-    /// Grants permits to `callers` in order. If there are too few, the other callers wait or are refused.
+    /// Grants permits to `callers` in order. If too few permits are available, the remaining callers keep waiting if
+    /// `may_wait` is set, and otherwise get `false`.
     async fn serve(
         self,
         client: Client,

@@ -1,7 +1,7 @@
 //! Background deletion of znodes that are no longer needed.
 //!
 //! A future can be dropped in the middle of a request, and a guard can be dropped outside any runtime. `Drop` therefore
-//! only sends a message, and one worker task per session performs the deletes. The delete of a non-ephemeral znode
+//! only queues the work, and one worker task per session completes the deletes. The delete of a non-ephemeral znode
 //! delays the closing of the client, because the end of the session would not remove that znode.
 
 use std::sync::Arc;
@@ -32,14 +32,13 @@ pub(crate) enum CleanupTarget {
     Marked { path: String, mark: String },
     /// A path that other clients also use. Deleted only if this session owns the znode and it matches `identity`.
     Ephemeral { path: String, identity: NodeIdentity },
-    /// Like [`CleanupTarget::Ephemeral`], but for a non-ephemeral znode. An ephemeral znode at this path is never
-    /// deleted.
+    /// A path that other clients also use. Deleted only if the znode is not ephemeral and matches `identity`.
     NonEphemeral { path: String, identity: NodeIdentity },
     /// A unique path and its children. They are deleted in one multi, and only if none of them has been written since
     /// its creation.
     UnmodifiedTree { path: String, children: Vec<String> },
-    /// A unique path. `sibling` is deleted afterwards if it is the only remaining child and the parent's data has not
-    /// changed in the meantime.
+    /// A unique path, and a shared znode `sibling` under the same parent. `path` is deleted first. `sibling` is then
+    /// deleted too if it is the parent's only child, unless the parent's data is written after that check.
     WithLastSibling { path: String, sibling: String },
 }
 
@@ -128,8 +127,8 @@ impl CleanupGuard {
         cleanup
     }
 
-    /// Makes the cleanup continue in a new session if this one expires first. Do not use it for a znode that may be
-    /// reclaimed, such as a durable lock.
+    /// Makes the cleanup of a non-ephemeral znode continue in a new session if the current one expires first. Do not
+    /// use it for a znode that may be reclaimed, such as a durable lock.
     pub(crate) fn retry_after_expiry(mut self) -> Self {
         self.request.iter_mut().for_each(|request| request.retry_after_expiry = true);
         self
@@ -162,7 +161,8 @@ impl CleanupGuard {
         self.outcome()
     }
 
-    /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] at the [`OutageLimit`].
+    /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for a
+    /// session timeout. See [`OutageLimit`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = CleanupResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
@@ -220,13 +220,15 @@ struct CleanupRequest {
     create: Option<Call<CreatedNode>>,
     /// The first delete attempt, if it was sent when the request was submitted.
     first_attempt: Option<Call<()>>,
-    /// Held from the submission until the result, if the znode is not ephemeral.
+    /// Delays the closing of the client from the submission of this request until its result. `None` for an ephemeral
+    /// znode.
     close_delay: Option<ClientCloseDelayGuard>,
     done: watch::Sender<Option<CleanupResult>>,
 }
 
 impl CleanupWorkerHandle {
-    /// Spawns the cleanup task on the session's runtime. The task ends when the session's last client is dropped.
+    /// Spawns the cleanup task on the session's thread. The task ends once the returned handle is dropped and all
+    /// submitted requests have finished.
     fn start(client: &Client) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         client.spawn_on_session_thread(run_worker(requests));
@@ -242,7 +244,7 @@ impl CleanupWorkerHandle {
     }
 }
 
-/// Runs cleanup requests until the session's last client is dropped, which closes the channel.
+/// Runs cleanup requests until the `CleanupWorkerHandle` is dropped, and then waits for the running requests.
 ///
 /// Requests run concurrently. One that is waiting for a connection does not block requests under another chroot, and
 /// many releases share round trips.
@@ -263,8 +265,9 @@ async fn run_worker(mut requests: mpsc::UnboundedReceiver<CleanupRequest>) {
 }
 
 impl CleanupRequest {
-    /// Queues the delete of a non-ephemeral znode immediately if one request suffices. A session without a dedicated
-    /// thread still writes it if its runtime shuts down before the worker runs again.
+    /// Queues the delete of a non-ephemeral znode with a known unique path on the session, without waiting for the
+    /// cleanup task. A session without a dedicated thread then still sends it, even if its runtime shuts down before
+    /// the cleanup task runs again.
     fn send_eagerly(&mut self) {
         if let (Some(session), CleanupTarget::Unique(path), None) = (&self.session, &self.target, &self.create) {
             self.first_attempt = Some(session.delete(path, Version::Any));
@@ -297,7 +300,8 @@ impl CleanupRequest {
 
 impl Drop for CleanupRequest {
     fn drop(&mut self) {
-        // An attempt is left only if the runtime is shutting down. Dropping the call would cancel it, so leak it.
+        // `first_attempt` is still set only if the runtime is shutting down. Dropping the call would cancel it, so leak
+        // it.
         std::mem::forget(self.first_attempt.take());
     }
 }
@@ -352,8 +356,8 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
     request.done.send_replace(Some(outcome));
 }
 
-/// Makes one attempt to delete `target`. Records the czxid that it finds in `target`, so that a retry cannot delete a
-/// newer znode at the same path.
+/// Makes one attempt to delete `target`. If `target` has a `NodeIdentity`, narrows it to the czxid of the matching
+/// znode, so that a retry cannot delete a newer znode at the same path.
 async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut CleanupTarget) -> CleanupResult {
     match target {
         CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
@@ -395,8 +399,8 @@ async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Erro
     }
 }
 
-/// Deletes `path` and `children` if all have version 0. Returns `CleanupOutcome::Missing` if any of them has been
-/// written.
+/// Deletes `path` and `children` if all have version 0. Returns `CleanupOutcome::Missing` if any of them is missing or
+/// has been written.
 async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> CleanupResult {
     let delete = |client: &Client| {
         let multi = children.iter().fold(client.multi(), |multi, child| multi.delete(child, 0));

@@ -79,8 +79,8 @@ impl BatchingCasRegister {
     }
 }
 
-/// Applies the updates of all waiting callers, and replies to them. Keeps the callers that an error would concern in
-/// `batch`.
+/// Applies the updates of all waiting callers, and replies to them. On an error, no reply is sent, and `batch` lists
+/// the callers that must receive the error.
 async fn commit_batch(
     register: &mut CasRegister<'_>,
     callers: &CombinerCallers<RegisterUpdate, Bytes>,

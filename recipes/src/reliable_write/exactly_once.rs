@@ -42,8 +42,8 @@ impl<'a> ExactlyOnceWrite<'a> {
     /// may or may not have been applied.
     ///
     /// # Errors
-    /// The server's error if it rejects the multi, in which case nothing was applied. [`Error::Indeterminate`] if the
-    /// session ends while the outcome is unknown.
+    /// The server's error if it rejects the multi, in which case nothing was applied. [`Error::Indeterminate`] if a
+    /// non-retryable error, such as the end of the session, occurs while the outcome of an earlier attempt is unknown.
     pub(crate) async fn commit(
         &mut self,
         description: &str,

@@ -11,7 +11,7 @@ use super::protected::call_weak;
 /// A sorted list of child names.
 type SortedNames = Arc<Vec<String>>;
 
-/// The listings in progress, keyed by server path.
+/// The child listings in progress, keyed by the parent's full path, including the chroot.
 #[derive(Debug, Default)]
 pub(crate) struct SharedListings(Mutex<BTreeMap<String, Arc<SharedListing>>>);
 

@@ -30,7 +30,8 @@ pub enum ParentPolicy {
     Require,
 }
 
-/// Creates `directory` and any missing ancestors.
+/// Creates `directory` and any missing ancestors: as persistent znodes with `ParentPolicy::Persistent`, and as
+/// containers with any other policy.
 ///
 /// Other clients may create or delete them concurrently, so the caller must retry its own create and call this again if
 /// necessary.
@@ -124,8 +125,8 @@ macro_rules! parents_and_timeout {
             self
         }
 
-        /// Fails with [`Error::Timeout`](crate::Error::Timeout) if the operation takes longer than `timeout`. A timeout
-        /// leaves no znode behind.
+        /// Fails with [`Error::Timeout`](crate::Error::Timeout) if the operation takes longer than `timeout`. After a
+        /// timeout, the recipe's own znode is deleted in the background. Parent znodes that were created are not.
         pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
             self.timeout = Some(timeout);
             self

@@ -80,7 +80,8 @@ impl<'a> CasRegister<'a> {
     ) -> Result<bool, Error> {
         let outcome = self.compare_and_set_in_session(description, seen, data).await;
         if matches!(&outcome, Err(Error::Indeterminate { source, .. }) if source.is_session_expired()) {
-            // The receipt has expired, but so has any attempt still in flight. The znode may show that none arrived.
+            // The expiry deleted the receipt, if there was one, but it also means that no attempt can be applied any
+            // more. Read the znode in a new session: its version and data may prove that the write was not applied.
             let client = self.client.unbound();
             let found = CasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
             if matches!(found, Ok(LostWriteOutcome::NotApplied | LostWriteOutcome::Conflict)) {

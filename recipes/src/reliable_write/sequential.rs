@@ -30,7 +30,7 @@ pub(crate) struct SequentialSeries<'a, F> {
 pub(crate) struct SequentialSeriesTail {
     pub(crate) version: i32,
     data: Bytes,
-    /// The parent's `mzxid`, which is the zxid of the last append. The next numbers are derived from it.
+    /// The parent's `mzxid`, from which the next numbers are derived. Each append of synthetic numbers advances it.
     last_zxid: Zxid,
 }
 
@@ -102,8 +102,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
         }
     }
 
-    /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if another client
-    /// has written or deleted it.
+    /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if its number is not
+    /// an overflowed one, or if another client has written or deleted it.
     async fn renumber(&self, name: &str) -> Result<Option<String>, Error> {
         let old = path::join(self.directory, name);
         let Some(stem) = (self.number)(name).and_then(|number| strip_overflowed_suffix(name, number)) else {

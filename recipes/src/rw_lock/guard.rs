@@ -78,7 +78,8 @@ impl<A> RwLockGuard<A> {
     /// Releases the lock, and waits until its znode is deleted.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held, or if no server has responded for
+    ///   a session timeout.
     /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
     ///
     /// # Cancel safety

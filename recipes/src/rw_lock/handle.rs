@@ -90,13 +90,15 @@ impl RwLockHandle {
         RwLockBuilder::new(self.client.clone(), self.path.clone())
     }
 
-    /// Lists the lock's holders and waiters in queue order. See [`RwLockBuilder::contenders`].
+    /// Lists the lock's holders and waiters in queue order. Assumes the default naming scheme; for another one, use
+    /// [`RwLockBuilder::contenders`].
     pub async fn contenders(&self) -> Result<Vec<RwContender>, Error> {
         self.read().contenders().await
     }
 
     /// Asks the current writer, or all current readers, to release the lock. Returns the holders that were asked, which
-    /// is an empty list if the lock is free.
+    /// is an empty list if the lock is free. Fails with `Error::ForeignNames` if the contenders do not use the default
+    /// naming scheme.
     ///
     /// A holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
     /// ignore it unless it set [`RwLockBuilder::revoke_after`]. The request overwrites the holder's payload. It does

@@ -7,7 +7,8 @@ use crate::common::error::Error;
 pub(super) struct PathPattern {
     text: String,
     segments: Vec<SegmentPattern>,
-    /// Whether the pattern ends in `**`. It then matches the descendants of the prefix, but not the prefix itself.
+    /// Whether the pattern ends in `**`. It then matches the descendants of the prefix, but not the prefix itself. As
+    /// an exception, `/**` also matches `/`.
     matches_descendants: bool,
 }
 

@@ -84,13 +84,14 @@ impl SchemaRule {
         self
     }
 
-    /// Sets a validator for the data of each write. The validator rejects a write by returning an error message.
+    /// Sets a validator for the data of each write. The validator rejects a write by returning an error message. A rule
+    /// has one validator, so this replaces any earlier one, including that of `decodes`.
     pub fn data(mut self, validator: impl Fn(&Bytes) -> Result<(), String> + Send + Sync + 'static) -> Self {
         self.validator = Some(Arc::new(validator));
         self
     }
 
-    /// Requires the data of each write to decode as a `T` with `codec`.
+    /// Requires the data of each write to decode as a `T` with `codec`. Replaces any earlier validator of this rule.
     ///
     /// ```
     /// use bytes::Bytes;

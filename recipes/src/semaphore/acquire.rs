@@ -76,7 +76,8 @@ impl PermitBuilder {
     /// ```
     ///
     /// # Errors
-    /// The same as when the builder is awaited directly.
+    /// `Error::Invalid` or `Error::Timeout`, as when the builder is awaited directly. Errors that arise at the head of
+    /// the queue come from `Ticket::wait`.
     pub async fn enqueue(self) -> Result<Ticket<SemaphorePermit>, Error> {
         self.validate()?;
         let entry = self
@@ -169,8 +170,8 @@ impl IntoFuture for PermitBuilder {
     /// the limit is raised.
     ///
     /// # Errors
-    /// - [`Error::Invalid`] if the limit is fixed and the request exceeds it, or if other clients use a different fixed
-    ///   limit.
+    /// - [`Error::Invalid`] if the request is for zero permits or exceeds a fixed limit, or if other clients use a
+    ///   different fixed limit.
     /// - [`Error::ForeignNames`] if a lock or an election has contenders at the same path.
     /// - `Error::Client` if the znode of a shared limit does not exist when this contender reaches the head of the
     ///   queue.

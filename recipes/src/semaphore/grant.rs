@@ -125,7 +125,8 @@ impl PermitGrantAttempt {
         let PermitGrantAttempt { client, entry, request, leases } = self;
         entry.forget();
         let mut cleanups: Vec<_> = leases.into_iter().map(|(_, cleanup)| cleanup).collect();
-        // A lock or an election on the semaphore's own path would not exclude the holders of permits.
+        // Fail with `Error::ForeignNames` if a lock or an election has contenders at the semaphore's own path. They and
+        // the holders of permits would not exclude each other.
         let directory = path::parent(&request.leases);
         contenders(&LeaseNaming, directory, children_or_empty(&client, directory).await?)?;
         let mut nodes = Vec::with_capacity(paths.len());
@@ -167,7 +168,8 @@ impl PermitGrantAttempt {
         }
     }
 
-    /// Finds the leases that a multi created although its reply was lost. Returns `None` if the multi was not applied.
+    /// Finds the leases that a multi created although its reply was lost. Returns `None` if the multi was not applied,
+    /// and fails with `Error::Lost` if only some of the leases exist.
     async fn find(&self) -> Result<Option<Vec<String>>, Error> {
         let directory = &self.request.leases;
         // Sync first: a lagging server may not have the leases yet.

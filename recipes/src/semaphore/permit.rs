@@ -61,7 +61,8 @@ impl SemaphorePermit {
     /// Releases the permits, and waits until other processes can acquire them.
     ///
     /// # Errors
-    /// - [`Error::Lost`] or [`Error::SessionExpired`] if any of the permits was no longer held.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if any of the permits was no longer held, or if no server has
+    ///   responded for a session timeout.
     /// - [`Error::Client`] if the server rejects a delete. That znode then remains until the session ends.
     ///
     /// # Cancel safety

@@ -60,7 +60,8 @@ struct PendingCombinerCall<Q, R> {
 /// is running. `client` must be bound to a session.
 ///
 /// # Errors
-/// The worker's error, or [`Error::Indeterminate`] if the client's tasks stopped during the call.
+/// The worker's error, or the error that ended the session before the call. If the worker is dropped without replying,
+/// as when the client ends, returns [`Error::Indeterminate`], or `Error::Lost` if the client still works.
 pub(crate) async fn call<Q, R, W>(
     client: &Client,
     path: &str,
@@ -128,7 +129,7 @@ impl<Q, R> CombinerCallers<Q, R> {
         lock(&self.0.state).waiting.iter().map(|(id, (request, _))| (*id, request.clone())).collect()
     }
 
-    /// Returns the ids of the `count` oldest callers.
+    /// Returns the ids of up to `count` waiting callers, oldest first.
     pub(crate) fn oldest_ids(&self, count: usize) -> Vec<CallerId> {
         lock(&self.0.state).waiting.keys().take(count).copied().collect()
     }
@@ -138,7 +139,7 @@ impl<Q, R> CombinerCallers<Q, R> {
         lock(&self.0.state).next_id
     }
 
-    /// Waits until the caller `id` has left.
+    /// Waits until the call `id` has been cancelled or answered.
     pub(crate) async fn left(&self, id: CallerId) {
         self.wait_for(|state| (!state.waiting.contains_key(&id)).then_some(())).await;
     }

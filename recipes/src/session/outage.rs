@@ -7,10 +7,12 @@ use tokio::time::Instant;
 
 use crate::common::error::Error;
 
-/// Every step waits for at least the session timeout divided by this, so that a process that was paused can reconnect.
+/// A shutdown step is not given up before the session timeout divided by this value has passed, however old the outage
+/// is. This gives a process that was paused time to reconnect.
 const MIN_WAIT_DIVISOR: u32 = 10;
 
-/// Stops waiting for a step once no server has responded for a whole session timeout.
+/// A time limit that gives up a shutdown step, such as a release, once no server has responded for a whole session
+/// timeout.
 ///
 /// The time counts from the start of the outage, not of the step. A shutdown that consists of several steps therefore
 /// takes little more than one session timeout in total.

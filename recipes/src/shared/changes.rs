@@ -163,7 +163,8 @@ impl<T> ValueWatcher<T> {
     }
 }
 
-/// Sends each valid value to `sender` until all receivers are dropped or the client is closed.
+/// Sends each valid value to `sender` until all receivers are dropped or a read fails permanently, for example because
+/// the client was closed.
 pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: watch::Sender<Arc<VersionedValue<T>>>) {
     loop {
         let change = tokio::select! {

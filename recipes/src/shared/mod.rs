@@ -13,14 +13,15 @@
 //!
 //! # Guarantees
 //!
-//! A conditional write is applied only if the value has not changed since it was read. A watcher always sees the latest
-//! value eventually, but may skip intermediate values.
+//! A conditional write is applied only if the value has not changed since it was read; `SharedValue::set_if` describes
+//! one exception. A watcher always sees the latest value eventually, but may skip intermediate values.
 //!
 //! # Failure handling
 //!
 //! - Watches survive reconnects, continue in a new session after an expiry, and then report any change that they
 //!   missed.
-//! - A call fails if the session expires while it is in progress. The next call uses a new session.
+//! - If the session expires during a call, the call continues in a new session. A write whose outcome can no longer be
+//!   determined fails with `Error::Indeterminate` instead.
 //! - A znode that is deleted and recreated counts as a new value, even if it has the same version.
 //! - A payload that cannot be decoded is reported once as an error, and watchers keep the last valid value.
 //! - Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and

@@ -141,7 +141,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     ///
     /// A background task updates the channel for as long as any clone of the receiver exists, across session expiries.
     /// Undecodable payloads and deletions are logged and leave the channel unchanged. [`watch::Receiver::changed`]
-    /// fails once the client is closed.
+    /// fails once the updates have stopped, because the client was closed or the server rejected a read.
     ///
     /// # Errors
     /// Same as [`SharedValue::get`], because the channel needs a valid initial value.

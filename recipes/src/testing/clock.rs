@@ -22,8 +22,8 @@ use super::Result;
 /// arrived.
 ///
 /// [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) also uses this clock, so [`soon`](super::soon) and
-/// [`eventually`](super::eventually) never time out while it is stopped. Do not advance the clock while a request is in
-/// flight, or the client may consider the server dead.
+/// [`eventually`](super::eventually) do not time out, and `eventually` does not probe again, until the test advances
+/// the clock. Do not advance the clock while a request is in flight, or the client may consider the server dead.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

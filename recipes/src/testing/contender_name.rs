@@ -6,8 +6,8 @@ use uuid::Uuid;
 const MARKERS: [&str; 8] =
     ["-lock-", "-lease-", "-latch-", "-__READ__", "-__WRIT__", "__lock__", "__rlock__", "__semaphore__"];
 
-/// Returns `true` if `name` is a contender znode of Curator, Kazoo, ZooKeeper's recipes or this crate: a GUID, a marker
-/// and a sequence number.
+/// Returns `true` if `name` is named like a contender of Curator, Kazoo or this crate: an optional `_c_`, a GUID, one
+/// of `MARKERS` and a 32-bit sequence number.
 pub(super) fn is_contender(name: &str) -> bool {
     MARKERS.iter().any(|marker| {
         name.strip_prefix("_c_").unwrap_or(name).split_once(marker).is_some_and(|(guid, sequence)| {

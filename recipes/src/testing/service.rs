@@ -111,7 +111,8 @@ impl TestService {
         format!("{}/{name}", self.root)
     }
 
-    /// Returns the directory of [`TestService::path`] if the service is external and may have other users.
+    /// Returns the test's directory (see [`TestService::path`]) if the service is external, and so may have other
+    /// users. Returns `None` for embedded servers.
     pub(super) fn shared_service_root(&self) -> Option<&str> {
         matches!(self.kind, TestServiceKind::External).then_some(&self.root)
     }
@@ -217,7 +218,8 @@ impl TestService {
         }
     }
 
-    /// Creates the test's directory and a persistent znode at `path`, unless they already exist.
+    /// Creates the test's directory and a persistent znode at `path`, unless they already exist. Does not create any
+    /// other ancestor of `path`.
     ///
     /// # Errors
     /// Fails if the service is unreachable or rejects the request.

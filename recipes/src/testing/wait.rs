@@ -37,7 +37,7 @@ pub async fn soon<T>(description: &str, event: impl Future<Output = T>) -> Resul
 ///
 /// # Errors
 /// Returns any error from `probe` immediately. After [`WAIT_TIMEOUT`], fails with a message that includes `description`
-/// and the last result.
+/// and the last result. The timeout is checked only between calls, so it does not interrupt a `probe` that hangs.
 ///
 /// # Examples
 ///

@@ -66,7 +66,7 @@ impl CoordinatorBuilder {
 
     /// Sets the payload, which describes the change to the participants. The default is empty.
     ///
-    /// The payload is stored until all participants have acknowledged the decision.
+    /// The payload is stored until all participants that voted have acknowledged the decision.
     pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = payload.into();
         self
@@ -113,7 +113,8 @@ impl CoordinatorBuilder {
         across_sessions(&client, |session| self.create_in(session, &client)).await
     }
 
-    /// Creates the transaction in the session of `client`. The coordinator uses `handle`, and so outlives that session.
+    /// Creates the transaction through `client`, which is bound to a session. The returned coordinator uses `handle`,
+    /// the application's client, so that it can outlive that session.
     async fn create_in(&self, client: Client, handle: &Client) -> Result<TwoPhaseCoordinator, Error> {
         let record = TwoPhaseRecord {
             decision: None,
@@ -214,10 +215,10 @@ impl TwoPhaseCoordinator {
     /// elapses. If another process decides first, this method returns that decision.
     ///
     /// # Errors
-    /// - [`Error::Client`] with `NONODE` if all participants acknowledged the decision, which deletes the transaction,
-    ///   before this coordinator could read it. This can happen if another process decided, or if the reply to this
-    ///   coordinator's decision was lost. A coordinator that must always learn the outcome should also vote as a
-    ///   participant.
+    /// - [`Error::Client`] with `NONODE` if all participants that voted acknowledged the decision, which deletes the
+    ///   transaction, before this coordinator could read it. This can happen if another process decided, or if the
+    ///   reply to this coordinator's decision was lost. A coordinator that must always learn the outcome should also
+    ///   vote as a participant.
     ///
     /// # Cancel safety
     /// Dropping the future removes its watches. The decision may or may not have been made.

@@ -37,7 +37,7 @@
 //! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseTxn::unfinished`] lists it, and
 //!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](CoordinatorBuilder::timeout), the participants decide it
 //!   without a coordinator.
-//! - If a participant dies before voting, the transaction aborts when the timeout elapses.
+//! - If a participant dies before voting, the transaction aborts when the timeout elapses, if it has one.
 //! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
 //!   it [acknowledges](TwoPhaseParticipant::done) the decision.
 //! - A write whose reply is lost is retried. Version checks prevent it from being applied twice, and the stored state
@@ -65,14 +65,15 @@
 //! `<path>/<uuid>/<participant>` is a persistent znode that is empty or contains `yes <reason>` or `no <reason>`.
 //!
 //! An open transaction and a participant that has not voted both have version 0. An acknowledgement deletes the
-//! participant's znode, and the last one also deletes the transaction's znode.
+//! participant's znode, and the last one also deletes the transaction's znode. A participant that has not voted need
+//! not acknowledge.
 //!
 //! # Limitations
 //!
 //! - A participant that voted yes must wait for the decision. If there is no timeout and no coordinator takes over, it
 //!   waits forever.
-//! - A decision is stored only until all participants acknowledge it or [`TwoPhaseCoordinator::forget`] is called. Any
-//!   process that must always learn the outcome, including the coordinator, should be a participant.
+//! - A decision is stored only until all participants that voted acknowledge it or [`TwoPhaseCoordinator::forget`] is
+//!   called. Any process that must always learn the outcome, including the coordinator, should be a participant.
 //! - The commit checks all votes in one request, which is limited to 1 MiB.
 //!
 //! # Test coverage

@@ -161,7 +161,7 @@ impl TwoPhaseParticipant {
     ///
     /// # Errors
     /// - [`Error::Client`] with `NONODE` if the transaction no longer exists. Either this participant has already
-    ///   acknowledged the decision, or the transaction was aborted before it voted.
+    ///   acknowledged the decision, the transaction was aborted before it voted, or a coordinator called `forget`.
     ///
     /// # Cancel safety
     /// Dropping the future removes its watches.

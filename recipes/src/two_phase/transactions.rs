@@ -99,7 +99,7 @@ pub struct TwoPhaseTxnHandle {
     path: String,
 }
 
-/// A transaction that is undecided, or whose decision has not been acknowledged by all participants.
+/// A transaction that is undecided, or whose decision has not been acknowledged by all participants that voted.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {

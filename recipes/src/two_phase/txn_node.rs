@@ -12,7 +12,7 @@ use crate::watch::children::ChildrenCache;
 
 /// The znode version of an undecided transaction, and of a participant that has not voted.
 pub(super) const INITIAL_VERSION: i32 = 0;
-/// The znode version of a participant that has voted.
+/// The version of a participant's znode once it contains a vote.
 const VOTED_VERSION: i32 = 1;
 
 /// A handle to the znode of one two-phase transaction.

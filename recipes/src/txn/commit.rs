@@ -39,7 +39,8 @@ impl TxnCommitter<'_> {
         if plan.is_empty() { Ok(CommitOutcome::Committed) } else { self.apply(&plan).await }
     }
 
-    /// Checks that the transaction's reads form a consistent snapshot.
+    /// Checks that the transaction's reads form a consistent snapshot, and ignores its writes. Returns `Committed` if
+    /// they do. A single read needs no check.
     pub(super) async fn validate(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
         if rw_set.reads.len() < 2 {
             return Ok(CommitOutcome::Committed);

@@ -23,7 +23,9 @@
 //! # Guarantees
 //!
 //! A transaction is atomic and serializable. It commits only if no znode that it read has changed, and no znode that it
-//! found missing has been created. Otherwise the closure runs again, up to [`TxnRunner::attempts`] times in total.
+//! found missing has been created. Otherwise the closure runs again, up to [`TxnRunner::attempts`] times in total. A
+//! transaction that reads one znode and writes nothing is not checked, so its result may be as stale as that of a plain
+//! read.
 //!
 //! Transactions on one client that conflicted on the same znode retry one at a time, so they do not keep conflicting
 //! with each other.
@@ -35,8 +37,8 @@
 //!
 //! A commit is applied exactly once, even if its reply is lost. Each commit also writes a GUID to a *witness*, an
 //! ephemeral znode owned by the session, conditional on the witness's version. After a lost reply, the witness shows
-//! whether the commit was applied. If the session ends before the witness can be read, the transaction fails with
-//! [`Error::Indeterminate`]. After any other session expiry, it continues in the new session.
+//! whether the commit was applied. If the session ends or another client deletes the witness before it can be read, the
+//! transaction fails with [`Error::Indeterminate`]. After any other session expiry, it continues in the new session.
 //!
 //! # Fencing
 //!
@@ -88,7 +90,8 @@ pub use transaction::TxnContext;
 /// The default maximum number of times that the closure runs.
 const DEFAULT_ATTEMPTS: usize = 50;
 
-/// How long a retry can hold back the next one. The limit prevents a deadlock if one closure waits for another.
+/// The longest time that one transaction's retry can delay the next retry for the same conflicting znode. The limit
+/// prevents a deadlock if one closure waits for another.
 const MAX_TURN: Duration = Duration::from_secs(1);
 
 /// The default directory of the witness znodes.
@@ -177,7 +180,8 @@ impl TxnRunner {
                 return Err(Error::Conflict { path, attempts: attempt }.into());
             }
             back_off(attempt).await;
-            // Turns are only an optimization. If the session has ended, the attempt reports that.
+            // Wait for this client's earlier retries on the same znode. That is only an optimization, so ignore errors:
+            // if the session has ended, the next attempt reports it.
             turn = combiner::call(&client.bind_session(), &path, String::new(), (), grant_turns).await.ok();
         }
     }
@@ -196,7 +200,8 @@ async fn back_off(attempt: usize) {
     tokio::time::sleep(Duration::from_micros(random::below(max_us))).await;
 }
 
-/// Lets the transactions that conflicted on one znode retry one at a time. A turn ends when its sender is dropped.
+/// Lets the transactions that conflicted on one znode retry one at a time. Each caller receives a sender, and the next
+/// caller is admitted when that sender is dropped or after `MAX_TURN`.
 async fn grant_turns(callers: CombinerCallers<(), oneshot::Sender<Infallible>>) -> Infallible {
     loop {
         let ((id, ()), (turn, ended)) = (callers.oldest().await, oneshot::channel());

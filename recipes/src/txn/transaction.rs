@@ -15,8 +15,8 @@ use crate::common::retry::until_answered;
 
 /// The handle through which one attempt of a transaction reads and writes znodes.
 ///
-/// Each path is read from the server at most once, and reads see the transaction's own buffered writes. Clones refer to
-/// the same transaction, so parts of the closure can run concurrently.
+/// Repeated reads of a path return the first result, unless the transaction has buffered a write to that path, which
+/// they then see. Clones refer to the same transaction, so parts of the closure can run concurrently.
 ///
 /// After the closure returns, operations on any remaining clone fail with [`Error::Invalid`].
 ///

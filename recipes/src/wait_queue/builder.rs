@@ -43,7 +43,8 @@ impl AcquireOptions {
         WaitTimeout::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
     }
 
-    /// Calls `attempt` with options that are bound to a session, and again in the next session after an expiry.
+    /// Calls `attempt` with options whose client is bound to a session, and again in the next session after an expiry.
+    /// A durable contender, or one whose client was already bound, gets only one attempt.
     pub(crate) async fn across_sessions<T, F: Future<Output = Result<T, Error>>>(
         &self,
         mut attempt: impl FnMut(AcquireOptions) -> F,
@@ -105,7 +106,8 @@ macro_rules! options {
 
         /// Fails with [`Error::Timeout`](crate::Error::Timeout) if the whole acquisition takes longer than `timeout`.
         ///
-        /// By default, the acquisition waits indefinitely. After a session expiry it joins the end of the queue again.
+        /// By default, the acquisition waits indefinitely. After a session expiry it joins the end of the queue again,
+        /// unless the lock is durable or the client is bound to that session.
         pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
             self.options.timeout = Some(timeout);
             self

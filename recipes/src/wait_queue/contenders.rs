@@ -45,7 +45,8 @@ pub struct ContenderInfo {
     pub revocation: Option<RevocationRequest>,
     /// The owner's name, for a durable lock. See [`LockBuilder::durable`](crate::lock::LockBuilder::durable).
     pub owner: Option<String>,
-    /// The fencing token that the contender has, or will have once it becomes the holder.
+    /// The fencing token that the contender has, or will have once it becomes the holder. For a downgraded write lock,
+    /// this is the czxid of its new znode, which is higher than the guard's token.
     pub token: FencingToken,
     /// The time at which the contender joined the queue, by the server's clock.
     pub since: SystemTime,
@@ -76,7 +77,8 @@ pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl N
     ContenderStream { lists: Box::pin(lists) }
 }
 
-/// A stream that yields the full contender list, in queue order, first immediately and then after each change.
+/// A stream that yields the full contender list, in queue order, first immediately and then whenever a contender joins
+/// or leaves. A change to a contender's data is reported only with the next such list.
 ///
 /// Returned by methods such as [`Lock::watch_contenders`](crate::Lock::watch_contenders),
 /// [`Election::watch_candidates`](crate::Election::watch_candidates) and

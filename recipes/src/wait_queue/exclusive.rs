@@ -100,8 +100,8 @@ impl EphemeralNodeClaim {
         }))
     }
 
-    /// Returns the czxid if the znode belongs to this claim. If another client owns it, waits until it changes and
-    /// returns `None`.
+    /// Returns the czxid if the znode belongs to this claim. Otherwise returns `None`: immediately if the znode is
+    /// missing, or after its next change if another claim owns it.
     async fn find(&self, data: &Bytes) -> Result<Option<Zxid>, Error> {
         match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
             Ok((found, stat, _)) if found == *data && is_owner(&self.client.downgrade(), &stat) => Ok(Some(stat.czxid)),

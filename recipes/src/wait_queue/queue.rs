@@ -250,7 +250,8 @@ impl WaitQueueEntry {
         removal.map(|_| ()).map_err(Error::from)
     }
 
-    /// Waits until the predecessor's znode changes in any way. The caller then rereads the whole queue.
+    /// Waits until the predecessor's znode changes in any way. The caller then rereads the whole queue. Fails if this
+    /// entry's own znode is lost first.
     async fn wait_for(&mut self, predecessor: &str) -> Result<(), Error> {
         // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
         let watch = match until_answered(|| self.client.get_data_and_watch(predecessor)).await {
@@ -292,14 +293,15 @@ impl WaitQueueEntry {
     }
 }
 
-/// Returns the sequence number in the name of a semaphore's lease znode.
+/// Returns the sequence number in the name of a semaphore's lease znode, or `None` for any other name.
 pub(crate) fn lease_number(name: &str) -> Option<SequenceNumber> {
     protected::sequence(name, "_c_", "-lease-")
 }
 
 /// Fails with [`Error::ForeignNames`] if `directory` is also a semaphore that has holders.
 ///
-/// A semaphore makes the opposite check. Both sides check after creating their znode, so at least one sees the other.
+/// A semaphore in turn checks its path for the contenders of a lock or an election. Both sides check after creating
+/// their znode, so at least one sees the other.
 async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error> {
     let names = children_or_empty(client, &path::join(directory, LEASES)).await?;
     let leases = names.iter().filter(|name| lease_number(name).is_some());

@@ -80,10 +80,12 @@ impl<G> Ticket<G> {
         (self.acquire)(self.entry).await
     }
 
-    /// Leaves the queue, and waits until the ticket's znode is deleted.
+    /// Leaves the queue, and waits until the ticket's znode is deleted. If no server responds for a session timeout,
+    /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    /// [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends, or
+    /// indefinitely for a durable lock.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.

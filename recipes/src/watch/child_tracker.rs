@@ -41,8 +41,9 @@ impl ChildTracker {
         ChildTracker { directory, watch: ChildTrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
     }
 
-    /// Creates a tracker that lists the children after every change. Before ZooKeeper 3.9, a persistent watch replaces
-    /// the client's other watches on the same znode.
+    /// Creates a tracker that uses only one-shot watches, so every change requires a new listing. Use it if the client
+    /// also watches the directory elsewhere: before ZooKeeper 3.9, a persistent watch replaces the client's other
+    /// watches on the same znode.
     pub(crate) fn with_oneshot_watches(directory: String) -> Self {
         ChildTracker { is_oneshot_only: true, ..ChildTracker::new(directory) }
     }
@@ -89,7 +90,8 @@ impl ChildTracker {
         Poll::Ready(change)
     }
 
-    /// Waits for a change, for a caller that does not need the names. The first call only sets the watch and returns.
+    /// Waits for a change, for a caller that does not need the names. If the tracker is stale, as on the first call,
+    /// only sets the watch and returns.
     ///
     /// # Errors
     /// Fails if the watch cannot be set. A missing directory is not an error, because the caller's own read detects it.

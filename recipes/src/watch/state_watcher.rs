@@ -12,7 +12,8 @@ use crate::common::error::Error;
 
 /// Reads a value from znodes, and signals when it must be reread.
 ///
-/// A session expiry needs no handling: it fires every watch, and the next read goes to the new session.
+/// With an unbound client, a session expiry needs no handling: it fires every watch, and the next read goes to the new
+/// session.
 pub(crate) trait ZnodeStateSource: Send + 'static {
     type State: Clone + PartialEq + Send + Sync + 'static;
 
@@ -31,7 +32,7 @@ pub(crate) trait ZnodeStateSource: Send + 'static {
 }
 
 /// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
-/// disconnected.
+/// disconnected. The updates stop permanently if a read fails.
 pub(crate) struct ZnodeStateWatcher<S> {
     state: watch::Receiver<S>,
     changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,

@@ -162,7 +162,8 @@ impl DockerEnsemble {
         Ok(self.container(id)?.stop_with_timeout(Some(WAIT_TIMEOUT.as_secs() as i32)).await?)
     }
 
-    /// Restarts a member with its existing data, stopping it first if it is running.
+    /// Restarts a member with its existing data, stopping it first if it is running. With a `disk_size`, the data is
+    /// lost, because the volume is a tmpfs.
     ///
     /// Does not wait until the member serves clients.
     pub async fn restart(&self, id: ServerId) -> Result {

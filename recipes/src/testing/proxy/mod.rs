@@ -99,8 +99,8 @@ impl FaultProxy {
     /// # Errors
     /// Fails if no local port can be bound.
     pub async fn start(upstream: &str) -> Result<Self> {
-        // A dropped client keeps trying to close its session. The operating system would soon give its proxy's port to
-        // another test's proxy, which would then receive the client's connections.
+        // Do not bind port 0: the operating system would soon reuse the port for another test's proxy. That proxy would
+        // then receive connections from this test's dropped clients, which keep trying to close their sessions.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port::free()?)).await?;
         let address = listener.local_addr()?;
         let state = Arc::new(FaultProxyState {

@@ -8,8 +8,8 @@ const MIN_CAPACITY: usize = 64;
 
 /// A bounded log of changed paths.
 ///
-/// It holds as many changes as the mirror has znodes. A reader that falls further behind compares whole snapshots,
-/// which then costs no more than reading the changes would have.
+/// It holds up to as many changes as the mirror has znodes, or `MIN_CAPACITY` if that is more. A reader that falls
+/// further behind compares whole snapshots, which then costs no more than reading the changes would have.
 #[derive(Debug, Default)]
 pub(super) struct MirrorChangeLog {
     paths: VecDeque<Arc<str>>,

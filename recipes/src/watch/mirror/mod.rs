@@ -51,7 +51,8 @@ struct MirrorState<T> {
 }
 
 impl<T: Send + Sync + 'static> TreeMirror<T> {
-    /// Spawns the updater task on the session's runtime. The task continues in a new session after session expiry.
+    /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
+    /// unless `client` is bound or single-session.
     pub(crate) fn start(client: &Client, scope: MirrorScope, decode: DecodeFn<T>) -> Self {
         let (sender, view) = watch::channel(MirrorState::default());
         client.spawn(MirrorUpdater::new(scope, decode, sender).run(client.clone()));

@@ -241,7 +241,8 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         Ok(found)
     }
 
-    /// Returns the paths of the children of `parents` that pass the scope's filter.
+    /// Returns the paths of the children of `parents` that pass the scope's filter. A parent that cannot be listed is
+    /// added to `found` as missing or unreadable.
     async fn list(
         &self,
         client: &Client,
