@@ -179,6 +179,50 @@ async fn revoked_leader_requeues_behind_waiting_candidates() -> TestResult {
     Ok(())
 }
 
+/// Regression test: each `regain` restarted the grace period, so a leader on a flapping connection was never revoked.
+#[tokio::test]
+async fn regaining_the_leadership_does_not_restart_the_grace_period() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("leader");
+    // The grace period is longer than a reconnect, so that it cannot run out between two disconnects.
+    let mut leadership = Election::campaign(&path, "a").on(&client).revoke_after(Duration::from_secs(3)).await?;
+    Election::at(&path).on(&client).request_revoke("").await?.ok_or("no leader")?;
+    let flapping = async {
+        loop {
+            proxy.partition().await;
+            leadership.lost().await;
+            proxy.heal();
+            if let Err(error) = leadership.regain().await {
+                return error;
+            }
+            // Wait for a round trip, during which the guard reads the request again.
+            drop(leadership.revocation().await);
+        }
+    };
+    let error = soon("the leader is revoked", flapping).await?;
+    assert!(matches!(error, Error::Lost { .. }), "{error:?}");
+    Ok(())
+}
+
+/// Regression test: an upgrade or downgrade cancelled a grace period that was already running.
+#[tokio::test]
+async fn converting_a_lock_does_not_restart_the_grace_period() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let lock = RwLock::at(service.path("table")).on(&client);
+    let mut writer = lock.write().revoke_after(Duration::from_secs(1)).await?;
+    let converting = async {
+        loop {
+            lock.request_revoke("").await?;
+            writer.revocation().await?;
+            let Ok(upgraded) = writer.downgrade().await?.try_upgrade().await? else { return Ok(()) };
+            writer = upgraded;
+        }
+    };
+    let outcome: Result<(), Error> = soon("the holder is revoked", converting).await?;
+    assert!(matches!(outcome, Err(Error::Lost { .. })), "{outcome:?}");
+    Ok(())
+}
+
 /// `revoke_after` must stay in effect after the leadership is suspended and regained.
 #[tokio::test]
 async fn revoke_after_still_applies_after_leadership_is_regained() -> TestResult {

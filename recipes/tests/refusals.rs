@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::topic::StartPosition;
-use menagerie_recipes::{Counter, Election, Lock, Queue, Topic};
+use menagerie_recipes::{Counter, Election, Error, Lock, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -70,6 +70,21 @@ async fn consumer_notices_the_release_of_an_unreadable_lock() -> TestResult {
     let (taken, released) = tokio::join!(soon("the released item is delivered", queue.take()), release);
     released?;
     assert_eq!(*taken??.payload(), 1);
+    Ok(())
+}
+
+/// Regression test: `reject` took every refusal of the dead letter for a missing directory, and retried forever.
+#[tokio::test]
+async fn reject_fails_if_the_dead_letter_is_refused() -> TestResult {
+    let (service, client, _proxy) = start_with_proxy().await?;
+    let path = service.path("queue");
+    let (queue, dead) = (Queue::<u32>::at(&path).on(&client), format!("{path}-dead"));
+    queue.put(&1).await?;
+    service.create_znode(&dead).await?;
+    service.set_permissions(&dead, "rwda").await?;
+    let refused = soon("`reject` returns", queue.take().await?.reject("no")).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_eq!(*soon("the item is delivered again", queue.take()).await??.payload(), 1);
     Ok(())
 }
 

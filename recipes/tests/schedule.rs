@@ -244,18 +244,19 @@ async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a leader with another expression dropped the tick that was due, without a record.
+/// Regression test: a leader with another expression dropped the ticks that were due. It first recorded none of them,
+/// and later only one.
 #[tokio::test]
 async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestResult {
     let (service, client) = start_with_client().await?;
     let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
     hourly.runners.shutdown().await;
-    hourly.clock.send_replace(at(HOUR));
+    hourly.clock.send_replace(at(3 * HOUR));
     let daily = Schedule::at(service.path("hourly"), "@daily")?;
     hourly.schedule = daily.on(&client).manual_clock(hourly.clock.subscribe());
     hourly.add_runner(pending());
     let status = hourly.outcomes(&[TickOutcome::Missed]).await?;
-    assert_eq!((status.history[0].scheduled, status.missed, status.next), (at(HOUR), 1, at(DAY)));
+    assert_eq!((status.history[0].scheduled, status.missed, status.next), (at(HOUR), 3, at(DAY)));
     Ok(())
 }
 

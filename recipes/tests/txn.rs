@@ -190,6 +190,37 @@ async fn creation_of_a_znode_read_as_missing_causes_a_retry() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the delete of a znode that was missing, and had not been read, was left out of the commit. A znode
+/// that another client created just before the commit therefore survived it.
+#[tokio::test]
+async fn delete_of_a_missing_znode_conflicts_with_its_creation() -> TestResult {
+    let (service, other, a, _) = setup().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    let (a, late) = (&a, &service.path("late"));
+    let transactions = transactions(&service, &client);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let ours = transactions.run(|t| async move {
+        t.delete(late)?;
+        t.set(a, &1)
+    });
+    let theirs = async {
+        wait_for_fault(&proxy).await?;
+        other.multi().create(late, "", CreateMode::Persistent).set_data(a, "2", Version::Any).commit().await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (ours, theirs) = tokio::join!(soon("the transaction commits", ours), theirs);
+    theirs?;
+    ours??;
+    assert_eq!(number(&other, a).await?, 1);
+    assert!(other.exists(late).await?.is_none(), "the transaction committed last, so its delete must apply");
+    // Deleting a missing znode still succeeds, also under a missing parent, and leaves nothing behind.
+    let deep = &format!("{late}/child");
+    transactions.run(|t| async move { t.delete(deep) }).await?;
+    assert!(client.exists(late).await?.is_none());
+    Ok(())
+}
+
 fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("/", |(parent, _)| parent)
 }
