@@ -12,6 +12,7 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_recipes::election::{CandidateRole, ElectionProfile};
 use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::rw_lock::RwNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Barrier, ContenderStream, Election, Error, Lock, LossPolicy, LossReason, RwLock, with_client};
 
@@ -201,6 +202,18 @@ async fn regaining_the_leadership_does_not_restart_the_grace_period() -> TestRes
     };
     let error = soon("the leader is revoked", flapping).await?;
     assert!(matches!(error, Error::Lost { .. }), "{error:?}");
+    Ok(())
+}
+
+/// Regression test: the handle always used Curator's names, so it could not revoke a lock that is shared with Kazoo.
+#[tokio::test]
+async fn rw_lock_with_kazoo_names_can_be_revoked() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let lock = RwLock::at(service.path("table")).on(&client).naming(RwNaming::Kazoo);
+    let reader = lock.read().await?;
+    assert!(reader.path().contains("__rlock__"), "{}", reader.path());
+    assert_eq!(lock.request_revoke("").await?.len(), 1);
+    soon("the reader receives the request", reader.revocation()).await??;
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! lost.
 
 use std::iter;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -30,6 +31,8 @@ pub(crate) struct HoldOptions {
     pub(crate) loss_policy: LossPolicy,
     /// The grace period between a revocation request and the automatic release. `None` disables the automatic release.
     pub(crate) revoke_after: Option<Duration>,
+    /// The start of the grace period, if it began under a hold that this one replaces.
+    pub(crate) revocation_requested_at: Option<Instant>,
     /// The maximum duration of the hold. `None` means unlimited.
     pub(crate) lease: Option<Duration>,
     /// The recipe name, used as a label in [metrics](crate::common::metrics).
@@ -39,7 +42,13 @@ pub(crate) struct HoldOptions {
 impl HoldOptions {
     /// Returns the default options for `recipe`.
     pub(crate) fn new(recipe: &'static str) -> Self {
-        HoldOptions { loss_policy: LossPolicy::default(), revoke_after: None, lease: None, recipe }
+        HoldOptions {
+            loss_policy: LossPolicy::default(),
+            revoke_after: None,
+            revocation_requested_at: None,
+            lease: None,
+            recipe,
+        }
     }
 
     /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
@@ -85,6 +94,8 @@ pub struct HeldResource {
     cleanup: CleanupGuard,
     monitor: LossMonitor,
     auto_revoke: Option<AutoReleaseHandle>,
+    /// The start of the `revoke_after` grace period, once a revocation request has arrived.
+    revocation_requested_at: Arc<OnceLock<Instant>>,
     /// The end of the lease, and the task that releases the hold at that time.
     lease: Option<(Instant, AutoReleaseHandle)>,
     _hold_timer: HoldTimer,
@@ -133,6 +144,9 @@ impl HeldResource {
             cleanup,
             monitor,
             auto_revoke: None,
+            revocation_requested_at: Arc::new(
+                hold_options.revocation_requested_at.map(OnceLock::from).unwrap_or_default(),
+            ),
             lease: None,
             _hold_timer: HoldTimer::start(hold_options.recipe),
             _registration: registration,
@@ -142,11 +156,11 @@ impl HeldResource {
         held
     }
 
-    /// Returns this hold's options with the lease shortened to its remaining time, for a new hold that replaces this
-    /// one.
+    /// Returns this hold's options for a new hold that replaces this one. Its lease and any running grace period end at
+    /// the same time as this hold's.
     pub(crate) fn remaining_options(&self) -> HoldOptions {
         let lease = self.lease.as_ref().map(|(end, _)| end.saturating_duration_since(Instant::now()));
-        HoldOptions { lease, ..self.hold_options }
+        HoldOptions { lease, revocation_requested_at: self.revocation_requested_at.get().copied(), ..self.hold_options }
     }
 
     /// Overrides the fencing token. A reclaimed or downgraded lock has a new znode at the same queue position, and must
@@ -237,7 +251,8 @@ impl HeldResource {
     fn start_auto_revoke(&mut self) {
         self.auto_revoke = self.hold_options.revoke_after.map(|after| {
             let paths = self.paths().map(str::to_owned).collect();
-            revocation::release_on_request(&self.client, paths, after, self.monitor.notifier())
+            let requested_at = Arc::clone(&self.revocation_requested_at);
+            revocation::release_on_request(&self.client, paths, after, requested_at, self.monitor.notifier())
         });
     }
 

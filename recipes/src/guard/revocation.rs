@@ -1,6 +1,7 @@
 //! The holder's side of revocation: waiting for requests, and releasing automatically after a request or at the end of
 //! a lease.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
@@ -77,18 +78,25 @@ pub(crate) struct AutoReleaseHandle {
 
 /// Spawns a task that waits for a revocation request and then for the grace period `after`. The task then notifies the
 /// holder and deletes the znodes at `paths`.
+///
+/// The task stores the start of the grace period in `requested_at`. If that is already set, the task continues the
+/// earlier grace period instead of waiting for a request.
 pub(crate) fn release_on_request(
     client: &Client,
     paths: Vec<String>,
     after: Duration,
+    requested_at: Arc<OnceLock<Instant>>,
     notifier: LossNotifier,
 ) -> AutoReleaseHandle {
     let (weak, watched_paths) = (client.downgrade(), paths.clone());
     release_when(client, paths, notifier, async move {
         let paths: Vec<_> = watched_paths.iter().map(String::as_str).collect();
-        let request = next_request(weak, &paths).await?;
-        tokio::time::sleep(after).await;
-        info!(?paths, reason = request.reason, "revocation grace period elapsed; releasing");
+        let reason = match requested_at.get() {
+            Some(_) => None,
+            None => Some(next_request(weak, &paths).await?.reason),
+        };
+        tokio::time::sleep(after.saturating_sub(requested_at.get_or_init(Instant::now).elapsed())).await;
+        info!(?paths, reason, "revocation grace period elapsed; releasing");
         Some(LossReason::Revoked)
     })
 }

@@ -229,7 +229,9 @@ impl<T> Delivery<T> {
     /// Moves the item to the [dead letters](super::Queue::dead_letters), so that it is not delivered again.
     ///
     /// # Errors
-    /// Same as [`Delivery::ack`].
+    /// - [`Error::Client`] if the server refuses to create the dead letter, for example because of an ACL or a quota.
+    ///   The item is then returned to the queue.
+    /// - The errors of [`Delivery::ack`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the item is either rejected or returned to the queue.

@@ -113,6 +113,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
 
     /// Moves an item to the dead letters after `count` deliveries without an acknowledgement. By default there is no
     /// limit, except that `consume` uses 3.
+    ///
+    /// A delayed retry stores a delivery count of at most 1,000. For items that are retried with a delay, a `count`
+    /// above 1,001 therefore means no limit.
     #[must_use]
     pub fn max_deliveries(mut self, count: u32) -> Self {
         self.config_mut().max_deliveries = Some(count);

@@ -75,15 +75,16 @@ pub(crate) async fn prepare_create_retry(
 /// Creates `directory` after a request failed with `NONODE`, so that the caller can retry.
 ///
 /// # Errors
-/// Returns `no_node` if `parents` is `ParentPolicy::Require`, or a non-retryable error from creating the znodes.
+/// - `cause`, the request's error, if it is not `NONODE` or if `parents` is `ParentPolicy::Require`.
+/// - A non-retryable error from creating the znodes.
 pub(crate) async fn create_missing_parents(
     client: &Client,
     directory: &str,
     parents: ParentPolicy,
-    no_node: client::Error,
+    cause: client::Error,
 ) -> Result<(), client::Error> {
-    if parents == ParentPolicy::Require {
-        return Err(no_node);
+    if !cause.is_no_node() || parents == ParentPolicy::Require {
+        return Err(cause);
     }
     match ensure(client, directory, parents).await {
         Err(error) if error.is_retryable() => {

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::{ReadAccess, RwContender, RwLockBuilder, RwLockMode, WriteAccess};
+use super::{ReadAccess, RwContender, RwLockBuilder, RwLockMode, RwNaming, WriteAccess};
 use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::session::ambient::{self, on_client};
@@ -42,7 +42,7 @@ impl RwLock {
 
     /// Returns a reusable handle for the lock at `path`.
     pub fn at(path: impl Into<String>) -> RwLockHandle {
-        RwLockHandle { client: None, path: path.into() }
+        RwLockHandle { client: None, path: path.into(), naming: RwNaming::default() }
     }
 
     /// Lists the holders and the waiters of the lock at `path`. See [`RwLockBuilder::contenders`].
@@ -75,34 +75,42 @@ impl RwLock {
 pub struct RwLockHandle {
     client: Option<Client>,
     path: String,
+    naming: RwNaming,
 }
 
 impl RwLockHandle {
     on_client!(client);
 
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwNaming::Curator`].
+    #[must_use]
+    pub fn naming(mut self, naming: RwNaming) -> Self {
+        self.naming = naming;
+        self
+    }
+
     /// Acquires the lock for reading. Returns a builder: set any options, then await it to get the guard.
     pub fn read(&self) -> RwLockBuilder<ReadAccess> {
-        RwLockBuilder::new(self.client.clone(), self.path.clone())
+        RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 
     /// Acquires the lock for writing. Returns a builder: set any options, then await it to get the guard.
     pub fn write(&self) -> RwLockBuilder<WriteAccess> {
-        RwLockBuilder::new(self.client.clone(), self.path.clone())
+        RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 
-    /// Lists the lock's holders and waiters in queue order. Assumes the default naming scheme; for another one, use
-    /// [`RwLockBuilder::contenders`].
+    /// Lists the lock's holders and waiters in queue order.
     pub async fn contenders(&self) -> Result<Vec<RwContender>, Error> {
         self.read().contenders().await
     }
 
     /// Asks the current writer, or all current readers, to release the lock. Returns the holders that were asked, which
-    /// is an empty list if the lock is free. Fails with `Error::ForeignNames` if the contenders do not use the default
-    /// naming scheme.
+    /// is an empty list if the lock is free. Fails with `Error::ForeignNames` if the contenders do not use this handle's
+    /// [naming scheme](Self::naming).
     ///
     /// A holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
     /// ignore it unless it set [`RwLockBuilder::revoke_after`]. The request overwrites the holder's payload. It does
-    /// not carry over an upgrade or downgrade, which replaces the holder's znode.
+    /// not carry over an upgrade or downgrade, which replaces the holder's znode, but a grace period that has begun
+    /// keeps running.
     ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.

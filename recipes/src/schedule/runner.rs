@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use menagerie_core::client::{Client, MultiOutcome, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span, warn};
@@ -165,11 +166,7 @@ impl Schedule {
                 new_zone = time_zone.as_deref(),
                 "the schedule's expression or time zone changed"
             );
-            // A tick that was due under the old settings must not disappear without a record.
-            if status.next <= now {
-                warn!(path = self.path, first = %status.next, count = 1_u64, "scheduled ticks were missed");
-                status.miss_next(now, &self.id, now, "the expression or the time zone changed");
-            }
+            self.miss_ticks_of_old_settings(status, now);
             // The new settings do not apply to the past.
             status.handled_until = status.handled_until.max(now);
         }
@@ -177,6 +174,23 @@ impl Schedule {
         status.schedule.clone_from(&self.expression);
         (status.time_zone, status.next) = (time_zone, next);
         Ok(())
+    }
+
+    /// Records the ticks that are due under the stored expression and time zone as missed, up to `MAX_MISSED_PER_STEP`.
+    ///
+    /// If this process cannot load the stored time zone, only the first of these ticks is known and recorded.
+    fn miss_ticks_of_old_settings(&self, status: &mut ScheduleStatus, now: Timestamp) {
+        let time_zone = status.time_zone.as_deref().and_then(|name| TimeZone::get(name).ok());
+        let old = time_zone.and_then(|zone| Some(Schedule::at(&self.path, &status.schedule).ok()?.time_zone(zone)));
+        let (first, mut count) = (status.next, 0);
+        while status.next <= now && count < MAX_MISSED_PER_STEP {
+            let following = old.as_ref().and_then(|old| old.next_after(status.next).ok()).unwrap_or(Timestamp::MAX);
+            status.miss_next(following, &self.id, now, "the expression or the time zone changed");
+            count += 1;
+        }
+        if count > 0 {
+            warn!(path = self.path, %first, count, "scheduled ticks were missed");
+        }
     }
 
     /// Adopts the status that the previous leader left. Returns the ticks to start again.

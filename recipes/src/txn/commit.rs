@@ -6,7 +6,7 @@ use menagerie_core::client::{self, Client, Version};
 use tracing::debug;
 
 use super::plan::{self, CommitPlan};
-use super::transaction::ReadWriteSet;
+use super::transaction::{BufferedWrite, ReadWriteSet, RecordedRead};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
 use crate::common::random;
@@ -27,7 +27,7 @@ pub(super) enum CommitOutcome {
 
 impl TxnCommitter<'_> {
     /// Applies the transaction's writes, provided that its reads are still valid.
-    pub(super) async fn commit(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+    pub(super) async fn commit(&self, mut rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
         if rw_set.writes.is_empty() {
             return self.validate(rw_set).await;
         }
@@ -35,8 +35,13 @@ impl TxnCommitter<'_> {
         for path in plan::blind_writes(&rw_set) {
             present.insert(path.clone(), until_answered(|| self.client.exists(path)).await?.is_some());
         }
-        let plan = plan::plan(&rw_set, &present);
-        if plan.is_empty() { Ok(CommitOutcome::Committed) } else { self.apply(&plan).await }
+        // The delete of a missing znode is left out of the multi, which is correct only while the znode stays missing.
+        for (path, &exists) in &present {
+            if !exists && rw_set.writes.get(path) == Some(&BufferedWrite::Delete) {
+                rw_set.reads.insert(path.clone(), RecordedRead::absent(self.client, path).await?);
+            }
+        }
+        self.apply(&plan::plan(&rw_set, &present)).await
     }
 
     /// Checks that the transaction's reads form a consistent snapshot, and ignores its writes. Returns `Committed` if

@@ -50,7 +50,8 @@
 //! sets another directory. A session keeps as many witnesses as its peak number of concurrent commits.
 //!
 //! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
-//! was read as missing. This fires the child watches on its parent.
+//! was missing when the transaction read or deleted it. This needs the `CREATE` and `DELETE` permissions on its parent,
+//! and fires the parent's child watches.
 //!
 //! # Limitations
 //!
@@ -58,8 +59,8 @@
 //!   znode, recreates it and brings it to the same version before the commit, the conflict is missed. Clear the data of
 //!   znodes that transactions read instead of deleting them.
 //! - A transaction cannot list children, because a multi cannot check a list of children.
-//! - A transaction cannot read a path under an ephemeral znode. Its absence cannot be checked, so the commit fails with
-//!   `NOCHILDRENFOREPHEMERALS`.
+//! - A transaction cannot read or delete a path under an ephemeral znode. Its absence cannot be checked, so the commit
+//!   fails with `NOCHILDRENFOREPHEMERALS`.
 //! - A commit is sent as one request, so it is limited to 1 MiB.
 //!
 //! # Test coverage

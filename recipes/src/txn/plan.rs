@@ -148,7 +148,7 @@ mod tests {
         );
         let paths = |existing: &[&str]| planned(&made, existing).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
         assert_eq!(paths(&["/x", "/x/y"]), ["/x/y", "/x", "/a", "/a/b"]);
-        // A blind write to an existing znode is a set. A blind delete of a missing znode is skipped.
+        // A blind write to an existing znode is a set. A missing znode gets no delete; the committer adds a probe.
         assert_eq!(planned(&made, &["/a"])[0], op("/a", CommitOp::Set(Bytes::new(), Version::Any)));
         assert_eq!(paths(&["/a"]), ["/a", "/a/b"]);
     }

@@ -149,7 +149,8 @@ impl TxnContext {
         self.set_as(&crate::common::codec::Json, path, value)
     }
 
-    /// Buffers the deletion of `path`. Deleting a znode that does not exist has no effect.
+    /// Buffers the deletion of `path`. If the znode does not exist, the commit only checks that it is still missing,
+    /// as it does after a read.
     ///
     /// # Errors
     /// Returns [`Error::Path`] if the path is invalid.
@@ -165,16 +166,10 @@ impl TxnContext {
 
     async fn fetch(&self, path: &str) -> Result<RecordedRead, Error> {
         match until_answered(|| self.client.get_data(path)).await {
-            Ok((data, stat)) => return Ok(RecordedRead::Present { data, version: stat.version }),
-            Err(error) if !error.is_no_node() => return Err(error.into()),
-            Err(_) => {}
+            Ok((data, stat)) => Ok(RecordedRead::Present { data, version: stat.version }),
+            Err(error) if error.is_no_node() => RecordedRead::absent(&self.client, path).await,
+            Err(error) => Err(error.into()),
         }
-        let mut highest = path;
-        // Stop at `/`, which can itself be missing under a chroot.
-        while highest != "/" && until_answered(|| self.client.exists(path::parent(highest))).await?.is_none() {
-            highest = path::parent(highest);
-        }
-        Ok(RecordedRead::Absent { highest: highest.to_owned() })
     }
 
     fn active_state(&self) -> Result<MutexGuard<'_, TxnContextState>, Error> {
@@ -203,6 +198,16 @@ impl ReadWriteSet {
 }
 
 impl RecordedRead {
+    /// Returns the record for `path`, which was found missing. Reads its ancestors to find the topmost missing one.
+    pub(super) async fn absent(client: &Client, path: &str) -> Result<Self, Error> {
+        let mut highest = path;
+        // Stop at `/`, which can itself be missing under a chroot.
+        while highest != "/" && until_answered(|| client.exists(path::parent(highest))).await?.is_none() {
+            highest = path::parent(highest);
+        }
+        Ok(RecordedRead::Absent { highest: highest.to_owned() })
+    }
+
     fn data(&self) -> Option<Bytes> {
         match self {
             RecordedRead::Present { data, .. } => Some(data.clone()),
