@@ -26,7 +26,8 @@ pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
     })
 }
 
-/// Like `with_client`, but the client is the ambient one, and a master of the master-worker recipe is running.
+/// Starts a fresh server and runs `snippet` while a master of the master-worker recipe is running. The client that
+/// `snippet` receives is also the default client of the recipes.
 pub fn with_master(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
     with_client(async |client| {
         menagerie_recipes::init(client.clone());
@@ -52,7 +53,8 @@ pub fn with_server(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     })
 }
 
-/// Like `with_server`, but the server has the SASL users from the chapter *Authentication*.
+/// Starts a fresh server with the SASL users from the chapter *Authentication*, and runs `snippet` with its connect
+/// string.
 pub fn with_logins(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     run(async {
         let page = include_str!("src/operating/authentication.md");

@@ -36,7 +36,7 @@ const FLAKY_NUMBER: u64 = 2;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 const DEMO_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A task is a type. Its fields are the input.
+/// The task of squaring a number. Each kind of task is a Rust type, whose fields are the input.
 #[derive(Serialize, Deserialize)]
 struct Square(u64);
 
@@ -72,7 +72,8 @@ fn master(client: &Client, name: &str, report: Arc<EventReporter>) -> Master {
     Master::new().on(client).name(name).on_event(move |event| report.on_master_event(&me, event))
 }
 
-/// Submits the demo's tasks and collects their results. Causes a crash after every few results.
+/// Submits the demo's tasks and checks their results. Along the way, kills a worker, the active master and the leading
+/// server.
 async fn square_numbers(tasks: &TaskClient, cluster: &mut DemoCluster, bar: &ProgressBar) -> Result {
     // On an overloaded machine, live workers can lose their short sessions too, and that can use up attempts.
     let mut results = tasks.submit_all((1..=TASKS).map(Square)).max_attempts(10).await?;

@@ -14,7 +14,7 @@ const COLUMNS: usize = 7;
 /// A row of the comparison table.
 struct ComparisonRow {
     number: usize,
-    /// The answer letters for Curator, Kazoo, etcd and kezhuw.
+    /// The answers for Curator, Kazoo, etcd and kezhuw: `Y`, `P`, `N` or `–`, or `None` if a cell has no answer.
     peers: Vec<Option<char>>,
     menagerie: Option<char>,
     /// The tests cited in Menagerie's cell, as (file, function) pairs.
@@ -119,7 +119,7 @@ fn cited_tests(text: &str) -> Vec<(String, String)> {
     names.map(|(file, name)| (file.to_owned(), name.to_owned())).collect()
 }
 
-/// Returns the answer letter at the start of a cell, if there is one.
+/// Returns the answer (`Y`, `P`, `N` or `–`) at the start of a cell, if there is one.
 fn answer(cell: &str) -> Option<char> {
     let mut characters = cell.chars();
     let first = characters.next().filter(|first| "YPN–".contains(*first))?;

@@ -65,7 +65,8 @@ impl LoopbackHosts {
         for step in self.localize(block).split("admin> ").skip(1) {
             let (command, expected) = step.split_once('\n').ok_or("a command has no trailing newline")?;
             let mut out = Vec::new();
-            // A member reconnects when its role changes, and cannot get a vote until it has synced again.
+            // A member reconnects to the leader when its role changes. Until it has synced again, a `reconfig` that
+            // needs it for the new quorum is refused, so retry.
             let mut retries = 0..JOIN_TIMEOUT.as_secs() * 10;
             while let Err(failure) = shell.run_line(command, &mut out).await {
                 if !failure.to_string().contains("No quorum of new config") || retries.next().is_none() {

@@ -70,8 +70,8 @@ fn ignored_keys_cause_a_warning() -> Result {
     let directory = tempfile::tempdir()?;
     for key in keys {
         let key = key.replace('*', "x");
-        // A key causes no warning if its value requests nothing or its feature is disabled. So enable auditing and try
-        // several values.
+        // An ignored key causes no warning if its value asks for nothing that the server lacks, or if its feature is
+        // disabled. So enable auditing and try several values.
         let on = "audit.enable=true\n";
         let values = ["1", "true", "false", "gz", "participant"];
         let parsed = values.iter().filter_map(|value| config(directory.path(), &format!("{on}{key}={value}\n")).ok());
@@ -186,7 +186,8 @@ fn first_word(text: &str) -> Option<&str> {
     text.split_whitespace().next()
 }
 
-/// Parses `lines` as a `zoo.cfg`, adding `dataDir` unless they start with it.
+/// Parses `lines` as a `zoo.cfg`, after expanding the placeholders `USERS`, `PROVIDER` and `DIRECTORY`. Adds `dataDir`
+/// unless `lines` starts with it.
 fn config(directory: &Path, lines: &str) -> Result<ServerConfig> {
     let here = directory.display().to_string();
     let data = if lines.starts_with("dataDir=") { String::new() } else { format!("dataDir={here}\n") };
@@ -201,7 +202,8 @@ const JAAS: &str = r#"Server { x.DigestLoginModule required user_a="b"; };
 QuorumServer { x.DigestLoginModule required user_a="b"; };
 QuorumLearner { x.DigestLoginModule required username="a" password="b"; };"#;
 
-/// Returns a valid value for `key`, followed by any other settings that the key requires.
+/// Returns the first value to try for `key`, followed by any other settings that the key requires. A key that is not
+/// listed here gets a number, which may be invalid for it.
 fn sample(key: &str) -> &'static str {
     match key {
         "dataDir" | "dataLogDir" => "DIRECTORY",

@@ -63,7 +63,8 @@ pub async fn call(balancer: &Balancer) -> Result<String, Status> {
     Ok(id.unwrap_or_default().to_owned())
 }
 
-/// Like [`call`], but retries failures, because a crashed instance stays registered until its session expires.
+/// Repeats [`call`] until it succeeds, up to `MAX_ATTEMPTS` times. Retries are needed because a crashed instance stays
+/// registered until its session expires.
 ///
 /// A failed call may have been executed, so retry only idempotent calls like this.
 pub async fn call_with_retries(balancer: &Balancer) -> Result<String, Status> {

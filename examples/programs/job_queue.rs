@@ -61,7 +61,7 @@ async fn retry_or_reject(job: Delivery<String>, failure: JobError) -> Result<(),
     }
 }
 
-/// Simulates real work. A `flaky` job succeeds on the third attempt, and a `broken` job always fails.
+/// Simulates real work. The job `flaky NAME` succeeds on the third attempt, and the job `broken NAME` always fails.
 async fn work(job: &str, attempt: u32) -> Result<(), JobError> {
     tokio::time::sleep(Duration::from_millis(5)).await;
     match job.split_once(' ') {

@@ -2,7 +2,7 @@
 //! rebalanced whenever a consumer joins or leaves.
 //!
 //! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin sharded_consumer -- host-7` in several
-//! terminals, with different names. Ctrl-C stops a consumer gracefully.
+//! terminals, with different names. Ctrl-C stops a consumer gracefully. Pass `put` instead of a name to submit orders.
 
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::partition::PartitionShareGuard;
@@ -36,7 +36,7 @@ async fn put() -> Result<(), Error> {
     Ok(())
 }
 
-/// Consumes a shard until it is reassigned to another consumer.
+/// Consumes a shard until it is reassigned, this consumer leaves, or a queue operation fails.
 async fn consume(share: PartitionShareGuard, name: &str) {
     println!("{name} owns {}", share.item());
     let orders = Queue::<String>::at(format!("/orders/{}", share.item()));

@@ -1,4 +1,4 @@
-//! Runs every example to completion and checks its output.
+//! Runs the examples of this crate and checks their output. `ecosystem` and `programs` have their own tests.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader};

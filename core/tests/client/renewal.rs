@@ -84,7 +84,8 @@ async fn reply_that_reports_the_expiry_installs_the_new_session_first() {
     connection.reply(request.xid, 3, SESSION_EXPIRED, &[]).await;
     assert!(call.await.unwrap_err().is_session_expired() && first.has_ended());
 
-    // Apache ZooKeeper reports the expiry of a multi in the result of an operation.
+    // If the session expires during a multi, Apache ZooKeeper reports that in an operation's result, not in the reply
+    // header.
     let (second, call) = (client.bind_session(), client.multi().delete("/a", Version::Any).commit());
     let mut connection = grant_new(&server, 8).await;
     let request = connection.expect(OpCode::Multi).await;
@@ -214,7 +215,7 @@ async fn client_backs_off_while_sessions_expire_at_once() {
     }
     assert_eq!(states.next().await, Some(State::Connecting));
 
-    // A session that has lasted is replaced without delay.
+    // A session that lasted at least `MIN_STABLE_LIFETIME` is replaced without delay.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let expired_at = Instant::now();
     connection.grant(0).await;
@@ -227,7 +228,7 @@ async fn close_that_races_with_an_expiry_ends_the_client() {
     let (client, mut accept) = in_memory().unwrap();
     let mut connection = accept().await;
     let mut states = client.states();
-    // The session task reads the expiry first, and the close command is already queued when it installs the successor.
+    // The session task reads the expiry first. The close command is already queued when it starts the next session.
     connection.grant(0).await;
     client.close().await.unwrap();
     assert_eq!((client.state(), states.ended().await), (State::Closed, State::Closed));

@@ -15,7 +15,8 @@ use menagerie_core::wire::{CreateMode, HostPort};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A connector whose streams buffer writes until they are flushed, as TLS may do. Its first connection attempts fail.
+/// A connector whose streams buffer writes until they are flushed, as TLS may do. It refuses the first `fails`
+/// connection attempts.
 #[derive(Debug)]
 struct BufferingConnector {
     server: SocketAddr,

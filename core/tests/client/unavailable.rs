@@ -126,7 +126,8 @@ fn warnings(lines: &LogCapture) -> Vec<String> {
     lines.take().into_iter().filter(|line| line.starts_with("WARN")).collect()
 }
 
-/// Returns a bound client that has seen the service's last zxid, together with its captured log.
+/// Returns a client that is bound to its first session and has seen the service's last zxid, its captured log, and the
+/// guard that keeps the capture active.
 async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::subscriber::DefaultGuard) {
     let lines = LogCapture::default();
     let guard = set_subscriber(lines.clone());

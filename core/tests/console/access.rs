@@ -102,7 +102,7 @@ async fn write_requires_login_csrf_token_and_same_origin() {
     assert_response(&create(&ann, &format!("{token}&data={}", "x".repeat(4096))), "413", "jute.maxbuffer");
     assert!(client.exists("/new").await.unwrap().is_none());
     assert_response(&create(&ann, &token), "303", "location: /console/tree?path=/new");
-    // The temporary session that made the change has been closed.
+    // The console made the change through a temporary session and closed it, so only the test's session is left.
     assert_response(&console.send("GET", "sessions", SAME_ORIGIN, ""), "200", "Sessions <small>1<");
     assert_response(&console.send("POST", "logout", &ann, &token), "303", "Max-Age=0");
     assert_response(&create(&ann, &token), "403", "Log in first");

@@ -80,10 +80,10 @@ async fn activity_page_ranks_the_traffic_of_other_members_and_offers_actions() {
 }
 
 fn check_sorting(browser: &mut HeadlessBrowser) {
-    // The last link with this text is in the table of paths.
+    // `click` chooses the last link with this text, which is the column header in the table of paths.
     browser.click("Writes/s");
     browser.wait_for_text(&["Paths Path", "/written", "/read/often"]);
-    // A refresh removes this attribute, and must keep the order.
+    // Wait for an automatic refresh, which removes this attribute. The refresh must keep the sort order.
     browser.eval("document.querySelector('#paths').dataset.stale = 1");
     browser.wait("!document.querySelector('#paths').dataset.stale");
     assert_eq!(browser.eval("document.querySelector('#paths [aria-sort=descending]').textContent"), "Writes/s");

@@ -152,7 +152,8 @@ async fn mntr_value(ensemble: &Ensemble, id: i64, name: &str) -> u64 {
 /// follower reported the session as active in every ping to the leader, so the client's locks were never released.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_of_a_silent_client_on_a_follower_expires() {
-    // Use high limits so that slow members do not cause an election. A new leader would restart the session's timeout.
+    // Use a high `syncLimit` and `initLimit`, so that slow members do not cause an election. A new leader would restart
+    // the session's timeout.
     let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).limits(150);
     let ensemble = ensemble.max_session_timeout(TEST_TIMEOUT).start().await.unwrap();
     let leader = ensemble.leader().await;

@@ -67,8 +67,9 @@ async fn orphaned_ephemeral_cleanup_does_not_delete_a_recreated_znode() {
     server.stop().await;
 }
 
-/// Regression test: the transaction count was reset on every start. A server that restarted before reaching half of
-/// `snapCount` never took a snapshot, so its log and its startup time grew without bound.
+/// Regression test: the count of transactions since the last snapshot was reset on every start. A server that always
+/// restarted before reaching half of `snapCount` never took a snapshot, so its log and its startup time grew without
+/// bound.
 #[tokio::test]
 async fn a_server_restarted_often_still_writes_snapshots() {
     let directory = tempfile::tempdir().unwrap();
@@ -106,8 +107,8 @@ async fn invalid_config_built_in_code_is_rejected() {
     }
 }
 
-/// As in ZooKeeper, a standalone server uses server id 1 regardless of `myid`. With id 255, every ephemeral znode was
-/// mistaken for a TTL znode and outlived its session.
+/// As in ZooKeeper, a standalone server uses server id 1 regardless of `myid`. The id is the top byte of each session
+/// id. With 255 there, every ephemeral znode was mistaken for a TTL znode and outlived its session.
 #[tokio::test]
 async fn standalone_session_ids_use_server_id_one() {
     let directory = tempfile::tempdir().unwrap();

@@ -108,11 +108,12 @@ async fn abandoned_connection_does_not_take_over_the_session() {
     let ConnectResponse { session_id, password, .. } = connection.session.clone();
     let resume = ConnectRequest { timeout_ms: 10_000, session_id, password, ..ConnectRequest::default() };
     for xid in 1..5 {
-        // The server runs on this thread, so it sees this connection only after it has been closed.
+        // Close the connection right after the request. The server runs on its own thread, so this races with its check
+        // whether the client has hung up.
         let mut abandoned = std::net::TcpStream::connect(server.address()).unwrap();
         abandoned.write_all(&frame::encode(&resume)).unwrap();
         drop(abandoned);
-        // Once a later connection is served, the abandoned one has been processed.
+        // Opening a later connection gives the server time to process the abandoned one.
         RawConnection::open(&server).await;
         connection.send(&[get(xid, "/", false)]).await;
         assert_eq!(connection.reply().await.0.xid, xid);
@@ -190,7 +191,7 @@ async fn watch_event_precedes_any_reply_that_reflects_the_change() {
     server.stop().await;
 }
 
-/// An unknown opcode gets `UNIMPLEMENTED` in request order, and then the server closes the connection.
+/// An opcode that clients may not send gets `UNIMPLEMENTED` in request order. The server then closes the connection.
 #[tokio::test]
 async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
     let server = Server::start().await.unwrap();

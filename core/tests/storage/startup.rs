@@ -57,7 +57,8 @@ fn next_entry(history: &mut TxnHistory) -> bytes::Bytes {
     history.entry(&HistoryStep::OpenSession { session: history.zxid.counter() as u8 })
 }
 
-/// Returns the disk of a member with four transactions in each of three epochs, one log per epoch, and the history.
+/// Returns the disk and the history of a member that has four transactions in each of three epochs, in one log file per
+/// epoch.
 fn member() -> (MemDisk, TxnHistory) {
     let (mem, mut history) = (empty_disk(), TxnHistory::new());
     write_snapshot(&mem, &history);
@@ -162,7 +163,8 @@ fn log_that_ends_before_the_committed_zxid_is_a_loss_even_without_watermarks() {
     assert!(!is_lost(&mem));
 }
 
-/// Regression test: the log was replayed from the zxid in the name, so the transactions before it were missing.
+/// Regression test: a snapshot's file name had a later zxid than its contents. The log was replayed from the zxid in
+/// the name, so the transactions in between were missing.
 #[test]
 fn older_snapshot_under_a_newer_name_is_skipped() {
     let (mem, mut history) = member();
@@ -203,7 +205,8 @@ fn damage_that_another_file_covers_is_no_loss_but_is_not_sent_to_learners() {
     assert_eq!((recent.before, recent.entries.len()), (Zxid::new(3, 1), 3));
 }
 
-/// ZooKeeper does not update the watermarks. It truncates a log only after it has accepted a new epoch.
+/// ZooKeeper does not update the `watermarks` file, in which Menagerie records how far the log reached. A shorter log
+/// is no loss if the accepted epoch has risen, because ZooKeeper truncates only after it has accepted a new epoch.
 #[test]
 fn truncation_by_zookeeper_is_no_loss() {
     let (mem, _) = member();
@@ -274,7 +277,7 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
             assert!(matches!(started.history, LocalHistory::Intact { accepted: 10_003.., current: 1 }), "{failing}");
             assert_eq!(started.data.last_zxid, prefix);
             assert!(is_kept(&mem, LOGS[0], prefix) && is_kept(&mem, LOGS[2], prefix), "{failing}");
-            // The decision applies only once.
+            // `accept_loss` applies only once, so a later loss is detected again.
             remove(&mem, "/data/snapshot.100000004");
             assert!(is_lost(&mem), "{failing}");
             if is_done {

@@ -220,7 +220,7 @@ fn interrupted_truncation_never_goes_below_its_target() {
     }
 }
 
-/// Returns the zxids in the logs of the directories `LOG` + suffix.
+/// Returns the logged zxids in the directories whose paths are `LOG` followed by one of `suffixes`.
 fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
     let mut zxids = BTreeSet::new();
     for suffix in suffixes {
@@ -483,7 +483,7 @@ fn zookeeper_directory_can_be_truncated_to_every_zxid() {
 }
 
 /// ZooKeeper's SNAP stream is its snapshot file without the header and the trailers. Installing the stream must
-/// reproduce the file, up to the digest trailer.
+/// reproduce the file, except for the digest trailer.
 #[test]
 fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
     /// Length of the file header: magic, version and dbid.

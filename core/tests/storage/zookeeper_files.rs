@@ -140,8 +140,8 @@ fn corrupt_snapshot_is_skipped_and_reported() {
     }
 }
 
-/// Decodes and re-encodes every transaction and writes it with `TxnLog`. The result must equal ZooKeeper's log up to
-/// the last record.
+/// Decodes and re-encodes every transaction and writes it with `TxnLog`. The result must equal ZooKeeper's log, except
+/// for the zero padding after the last record.
 #[test]
 fn zookeeper_logs_are_rewritten_byte_for_byte() {
     let (mem, disk) = zookeeper_disk();
@@ -174,7 +174,8 @@ fn written(tree: &DataTree, sessions: &BTreeMap<i64, i32>, options: &snapshot::S
     (mem, bytes)
 }
 
-/// Compares with the initial snapshot of ZooKeeper 3.8.0, and with the last-zxid trailer that 3.9.5 appends.
+/// The snapshot of an empty tree must equal ZooKeeper 3.8.0's. With the `last_zxid` option, it must also end in the
+/// trailer that 3.9.5 appends.
 #[test]
 fn initial_snapshot_matches_zookeeper_byte_for_byte() {
     let options = snapshot::SnapshotOptions::default();

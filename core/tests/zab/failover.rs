@@ -1,5 +1,5 @@
-//! Checks that failover waits only for packets and disk writes, never for a timer. The clock is frozen in these tests,
-//! so no timer can fire.
+//! Checks that failover and leadership transfer wait only for packets and disk writes, never for a timer. The clock is
+//! frozen so that no timer can fire, except in the test of a transfer to a silent follower.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 

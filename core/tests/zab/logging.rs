@@ -1,4 +1,4 @@
-//! Checks the log messages about learners. Each of these events was once not logged, or logged without the server id.
+//! Checks that the leader logs a learner's sync, its disconnection and a duplicate `myid`, each with the server id.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 

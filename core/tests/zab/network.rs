@@ -45,7 +45,8 @@ pub(crate) struct TestNetwork {
     channels: BTreeMap<NetChannel, VecDeque<TestNetworkEvent>>,
     /// The endpoints of each link: the connecting member, then the accepting member.
     links: BTreeMap<LinkId, [ServerId; 2]>,
-    /// Whether empty votes are delivered to LOOKING members. ZooKeeper members ignore them.
+    /// Whether empty votes (notifications that name no leader) are delivered to LOOKING members. ZooKeeper ignores
+    /// them.
     pub(crate) delivers_empty_votes: bool,
     rng: u64,
 }

@@ -1,6 +1,7 @@
-//! The side of `just handover` with the lock of crate `zookeeper-client`: what `harness lock-contenders` is with ours.
+//! Runs the contenders of the lock handover benchmark (`just handover`) with the lock of the `zookeeper-client` crate.
+//! `harness lock-contenders` does the same with Menagerie's lock.
 //!
-//! `menagerie-rival HOSTS CONTENDERS`
+//! Usage: `menagerie-rival HOSTS CONTENDERS`
 
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
@@ -17,7 +18,7 @@ impl Contender for ZooKeeperClientContender {
         Ok(self.0.lock(LockPrefix::new_curator(path, "lock-")?, b"", options).await?.into_owned())
     }
 
-    /// There is nothing to await: it is given back in the background.
+    /// Drops the lock. The crate then releases it in the background, so there is nothing to await.
     async fn release(&self, held: OwnedLockClient) -> TestResult {
         drop(held);
         Ok(())

@@ -67,8 +67,9 @@ fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) 
     }
 }
 
-/// Creates a member from a line such as `2 voters 1 2 3 observers 4 epochs 1 1 log 1:0 1:1
-/// 1:2`. `epochs` gives the accepted and current epoch, and `log` gives the window's base followed by its entries.
+/// Creates a member from a line such as `2 voters 1 2 3 observers 4 epochs 1 1 log 1:0 1:1 1:2`, which starts with the
+/// server id. `epochs` gives the accepted and current epoch. `log` gives the zxid that precedes the in-memory log, and
+/// then the zxids of its entries.
 ///
 /// Optional keywords:
 /// - `data-lost`: the member may have lost its data.
