@@ -1,8 +1,8 @@
-//! The upper limit for a server on this machine: one thread that answers the frames of `menagerie bench` and keeps no
-//! tree.
+//! A stand-in server that shows the highest rate that this machine allows. Its single thread answers the requests of
+//! `menagerie bench` with canned replies, and keeps no tree.
 //!
-//! Each iteration reads every ready socket and answers its reads at once. It then appends the write requests to a
-//! preallocated file with one `write` and one `fdatasync`, and answers them.
+//! Each iteration reads every ready socket, and at once answers the connections that sent only reads. It then appends
+//! the write requests to a preallocated file with one `write` and one `fdatasync`, and answers the other connections.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};

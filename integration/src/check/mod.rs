@@ -58,7 +58,7 @@ impl std::error::Error for HistoryViolation {}
 pub struct HistorySummary {
     /// Writes that received a reply.
     pub writes: usize,
-    /// Reads that received a reply.
+    /// Reads that received a reply, including `setWatches` requests.
     pub reads: usize,
     /// Watch events delivered.
     pub events: usize,
@@ -69,13 +69,13 @@ pub struct HistorySummary {
 /// The writes that a `sync` must cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncGuarantee {
-    /// Everything that any client had seen when the `sync` was sent. This holds if Menagerie leads.
+    /// Everything that any client had seen when the `sync` was sent. This holds if the leader is a Menagerie server.
     Linearizable,
     /// The writes acknowledged in the leader's own epoch. A deposed ZooKeeper leader still answers `sync`.
     WithinEpoch,
 }
 
-/// Checks a complete history of an ensemble that Menagerie leads.
+/// Checks a complete history of an ensemble whose leaders are Menagerie servers, so that `sync` must be linearizable.
 ///
 /// # Errors
 /// Returns the first violation found.

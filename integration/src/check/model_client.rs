@@ -41,7 +41,8 @@ pub struct SansIoRecordingClient {
     session: i64,
     password: Option<Bytes>,
     last_zxid: Zxid,
-    /// The newest zxid in a watch event. It limits the next server, but not the watches to restore.
+    /// The newest zxid in a watch event. The connect request includes it, so that a server that is behind refuses the
+    /// client. `setWatches` does not, because other events of that transaction may have been missed.
     last_event_zxid: Zxid,
     xid: i32,
     open: bool,

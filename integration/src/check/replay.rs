@@ -140,7 +140,8 @@ impl TxnReplayer<'_> {
                 return Ok(());
             }
             Txn::CloseSession { .. } => return self.close(zxid, session, cxid),
-            // These two errors change no state, and can come from a stale connection of a moved or ended session.
+            // `SessionMoved` and `SessionExpired` errors change no state, and can come from a stale connection of a
+            // moved or ended session.
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionMoved) => {
                 self.result.writes.insert((session, cxid), (zxid, ClientResponse::Error(ErrorCode::SessionMoved)));
                 return Ok(());

@@ -18,14 +18,14 @@ pub const FAULTS_OVER: &str = "faults-over";
 /// The interval at which actors poll for a condition.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// One client of a recipe.
+/// One client in a recipe scenario, with its own ZooKeeper handle, RNG and access to the shared history.
 #[derive(Debug)]
 pub struct RecipeActor {
     /// This actor's number, starting at 0.
     pub number: usize,
-    /// The number of actors that take part in the settle phase.
+    /// The number of actors that take part in the settle phase, which checks liveness after the faults have stopped.
     pub actors: usize,
-    /// An unbound handle, so that recipes continue after a session expiry.
+    /// A client handle that is not bound to one session, so that recipes continue after a session expiry.
     pub client: Client,
     /// The history that this actor records in.
     pub journal: RecipeHistoryRecorder,
@@ -63,7 +63,8 @@ impl RecipeActor {
         }
     }
 
-    /// Records the session in which the next step begins, because its end explains an indeterminate write.
+    /// Remembers the session in which the next scenario step begins. If that session ends, a write with an unknown
+    /// outcome is not a violation.
     ///
     /// # Errors
     /// Fails if the client has ended.
@@ -102,8 +103,8 @@ impl RecipeActor {
         tokio::time::sleep(self.random_duration(max_ms)).await;
     }
 
-    /// Returns whether the fault phase is over. In the storm test this is only true in the settle phase, because that
-    /// runner ends a running step by dropping it.
+    /// Returns whether the fault phase is over. In the multi-process storm test this is only true in the settle phase,
+    /// because that runner ends a running step by dropping it.
     pub fn faults_are_over(&self) -> bool {
         self.is_settling || !self.journal.facts(FAULTS_OVER).is_empty()
     }
@@ -129,7 +130,8 @@ impl RecipeActor {
         Ok(())
     }
 
-    /// Awaits a call, but in half of the cases cancels it after up to `max_ms` milliseconds.
+    /// Awaits a call. During the fault phase, half of the calls are cancelled if they outlast a random time of up to
+    /// `max_ms` milliseconds.
     pub fn maybe_cancel<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
@@ -140,7 +142,8 @@ impl RecipeActor {
         cancel_after((!self.is_settling && self.one_in(2)).then(|| self.random_duration(max_ms)), Box::pin(call))
     }
 
-    /// Cancels a call after up to `max_ms` milliseconds. For calls that depend on other actors and may block.
+    /// Awaits a call, and cancels it after a random time of up to `max_ms` milliseconds, even after the faults have
+    /// stopped. For calls that depend on other actors and may block.
     pub fn cancel_within<T, E: Into<ScenarioFailure>, F: Future<Output = Result<T, E>>>(
         &self,
         max_ms: u64,
@@ -183,8 +186,9 @@ impl RecipeActor {
         self.maybe_cancel(100, self.record_call(subject, input, call, result)).await
     }
 
-    /// Classifies the error of a write as a `ScenarioFailure`. In the simulation, which checks every write against the
-    /// transaction log, an indeterminate outcome in a live session and a conflict are also tolerated.
+    /// Converts the error of a write to a `ScenarioFailure`. A timeout counts as an unknown outcome, and so does an
+    /// indeterminate write whose session has ended. The simulation checks every write against the transaction log, so
+    /// it also tolerates a conflict, and an indeterminate write in a live session.
     pub fn classify_write_error(&self, error: Error) -> ScenarioFailure {
         let session = self.step_session.as_ref().unwrap_or(&self.client);
         match error {
@@ -198,13 +202,15 @@ impl RecipeActor {
         }
     }
 
-    /// Holds `share` units of `resource` for a random time, or until the guard is lost.
+    /// Records in the history that this actor holds `share` units of `resource`, for a random time or until the guard
+    /// is lost.
     pub async fn hold(&self, resource: &str, share: i64, guard: &HeldResource) {
         let max_ms = if self.journal.is_simulated() { 300 } else { 150 };
         record_hold(&self.journal, resource, share, guard, self.idle(max_ms)).await;
     }
 
-    /// Writes a holder's token to the [`fence_path`] of `resource`. The service refuses a former holder.
+    /// Writes a holder's token to the [`fence_path`] of `resource`. The write is fenced, so it fails if the resource
+    /// has been lost. A successful write is recorded in the history.
     pub async fn fenced_write(&self, resource: &str, fenced: FencedMulti, guard: &HeldResource) -> ScenarioResult {
         let token = guard.token().number();
         let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
@@ -216,7 +222,8 @@ impl RecipeActor {
         Ok(())
     }
 
-    /// Gives up a guard in one of three ways: by dropping it, by a cancelled `release`, or by a completed one.
+    /// Gives up a guard in one of three ways: by dropping it, by a `release` with a short time limit, or by one that
+    /// runs to completion.
     pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> ScenarioResult
     where
         R: Future<Output = Result<(), Error>>,
@@ -228,7 +235,8 @@ impl RecipeActor {
         }
     }
 
-    /// Combines [`RecipeActor::hold`] and [`RecipeActor::release`].
+    /// Holds the resource for a random time with [`RecipeActor::hold`], and then gives it up with
+    /// [`RecipeActor::release`].
     pub async fn hold_and_release<G, R>(
         &self,
         resource: &str,
@@ -253,7 +261,8 @@ impl RecipeActor {
         self.journal.facts(&subject).len() >= self.actors
     }
 
-    /// Waits until all actors have reached the named point. This goes through the history and not the service.
+    /// Waits until all actors have reached the named point. The actors coordinate through the shared history, so this
+    /// does not depend on the ensemble.
     pub async fn rendezvous(&self, point: &str) {
         while !self.arrive(point) {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -10,7 +10,7 @@ use menagerie_recipes::Error;
 pub enum ScenarioFailure {
     /// A call failed because of a fault or a timeout, and reported that it had no effect.
     Aborted(String),
-    /// A call was cancelled or lost its session, and may have taken effect.
+    /// A call was cancelled, timed out or lost its reply, and may have taken effect.
     Unknown(String),
     /// An invariant does not hold, or a call returned an error that no fault explains.
     Violation(String),
@@ -64,7 +64,8 @@ pub fn require<T>(result: Result<T, impl fmt::Display>) -> ScenarioResult<T> {
     result.map_err(|error| ScenarioFailure::Violation(error.to_string()))
 }
 
-/// Like [`require`], for a shutdown step, which may also time out during a long outage and still take effect.
+/// Turns every error except a timeout into a violation; see [`require`]. For calls such as an update or a removal,
+/// which may time out during a long outage and still take effect.
 pub fn require_unless_timed_out<T>(result: Result<T, Error>) -> ScenarioResult<T> {
     match result {
         Err(error) if error.is_timeout() => Err(ScenarioFailure::Unknown(error.to_string())),
@@ -72,7 +73,7 @@ pub fn require_unless_timed_out<T>(result: Result<T, Error>) -> ScenarioResult<T
     }
 }
 
-/// Returns a violation with the formatted message unless the condition holds.
+/// Returns a violation with the formatted message from the enclosing function, unless the condition holds.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
         let holds: bool = $condition;

@@ -58,11 +58,11 @@ pub enum RecipeHistoryEvent {
     Fact(String),
     /// The client shuts down and closes its session, which ends its holds.
     Shutdown,
-    /// The client starts a step of a scenario.
+    /// The client starts a step of a scenario, which is one use of the recipe.
     StepStarted,
     /// A member of the ensemble is paused.
     Paused,
-    /// The member is resumed.
+    /// A paused member of the ensemble is resumed.
     Resumed,
     /// A remark for human readers.
     Note(String),
@@ -213,7 +213,7 @@ impl RecipeHistoryRecorder {
         matches!(self.store.backend, RecipeHistoryBackend::Memory { .. })
     }
 
-    /// Returns a positive number that is unique across all processes.
+    /// Returns a new positive id. Ids are unique across processes as long as each process takes at most a million.
     pub fn id(&self) -> i64 {
         self.store.next_id.fetch_add(1, Ordering::Relaxed)
     }
@@ -263,8 +263,8 @@ impl RecipeHistoryRecorder {
         self.facts(subject).contains(&fact.to_string())
     }
 
-    /// Returns the lines of a simulated history, starting at index `from`. Use a [`RecipeHistoryFileReader`] for a
-    /// file.
+    /// Returns the lines of a simulated history, starting at index `from`. Returns nothing if the history is in a file,
+    /// which a [`RecipeHistoryFileReader`] can read.
     pub fn simulated_lines(&self, from: usize) -> Vec<RecipeHistoryLine> {
         let RecipeHistoryBackend::Memory { lines, .. } = &self.store.backend else { return Vec::new() };
         lock(lines).iter().skip(from).cloned().collect()

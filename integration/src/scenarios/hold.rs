@@ -47,7 +47,8 @@ impl RecordableGuard for LeaderContext {
         self.lost()
     }
 
-    /// Applies the same safety margin as [`HeldResource`]: a tenth of the session timeout.
+    /// Returns the time until which the session is guaranteed, less a tenth of the session timeout, which is the safety
+    /// margin of [`HeldResource`]. Returns `None` if that time has passed or leadership is lost.
     fn deadline(&self) -> Option<Instant> {
         let until = self.client().valid_until()?.checked_sub(self.client().negotiated_timeout() / 10)?.into();
         (self.lost().loss().is_none() && Instant::now() < until).then_some(until)
@@ -101,7 +102,8 @@ struct HoldRecordGuard<'a> {
 }
 
 impl HoldRecordGuard<'_> {
-    /// Returns the current deadline of the hold if the guard is valid.
+    /// Returns the current deadline of the hold in nanoseconds, and updates `last_valid`. Returns `None` if the guard
+    /// is not valid. In the simulation the deadline is `i64::MAX`.
     fn refresh(&mut self) -> Option<i64> {
         let now = self.journal.now();
         let deadline = self.guard.deadline()?;

@@ -10,8 +10,8 @@ use super::history::RecipeHistoryEvent;
 
 /// A workload for one recipe, and its invariants.
 ///
-/// In the storm test, each process has its own instance and can be killed at any time. State that several actors need
-/// therefore belongs in the history, and state of a single actor in [`RecipeActor::stash`].
+/// In the multi-process storm test, each process has its own instance and can be killed at any time. State that several
+/// actors need therefore belongs in the history, and state of a single actor in [`RecipeActor::stash`].
 #[async_trait]
 pub trait RecipeScenario: Send + Sync {
     /// Returns the name that selects this scenario on the command line.
@@ -42,7 +42,7 @@ pub trait RecipeScenario: Send + Sync {
         Ok(())
     }
 
-    /// Returns the persistent znodes that the runner creates before `actors` actors start.
+    /// Returns the persistent znodes that the runner creates before the actors start. `actors` is their number.
     fn required_paths(&self, _actors: usize) -> Vec<String> {
         Vec::new()
     }

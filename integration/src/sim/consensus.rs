@@ -57,9 +57,9 @@ pub struct ConsensusReport {
     pub reconfigurations: usize,
     /// Number of log reads for learners that were far behind.
     pub log_reads: usize,
-    /// Number of epochs that began without a quorum of a proposed configuration that was never committed.
+    /// Number of epochs that began without a quorum of the uncommitted configuration in the leader's log.
     pub ignored_configs: usize,
-    /// Number of times that an elected member requested a learner's history.
+    /// Number of times that a newly elected leader asked to copy a learner's history.
     pub history_copies: usize,
 }
 
@@ -261,7 +261,7 @@ impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
         let commits = &self.oracle.commits;
         let (committed, epochs, reconfigurations) =
             (commits.txns().len(), commits.epochs(), commits.reconfigurations());
-        // The last proposal may not have reached every member yet.
+        // Allow each member to lack one transaction, because the last proposal may not have reached it yet.
         if leaders != 1 || leaderless > 0 || applied.iter().any(|count| count + 1 < committed) {
             let detail =
                 format!("{leaders} leaders, {leaderless} members without one, {applied:?} transactions applied");

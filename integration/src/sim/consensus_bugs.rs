@@ -49,7 +49,8 @@ pub enum ConsensusBug {
     PendingConfigIgnored,
     /// After a restart, a member assumes that its whole log is committed, and refuses legitimate truncations.
     WholeLogAssumedCommitted,
-    /// An elected member that copies a learner's history gets its `currentEpoch`, but not its transactions.
+    /// A newly elected leader that copies a learner's history gets the learner's `currentEpoch`, but not its
+    /// transactions.
     CopyLacksTransactions,
 }
 
@@ -115,7 +116,7 @@ impl ConsensusBug {
         }
     }
 
-    /// Returns true if this bug drops `packet` when a learner sends its history to the elected member.
+    /// Returns true if this bug drops `packet` when a learner sends its history to the newly elected leader.
     pub fn omits_from_donation(self, packet: &ZabPacket) -> bool {
         self == ConsensusBug::CopyLacksTransactions
             && matches!(packet, ZabPacket::Proposal { .. } | ZabPacket::Commit { .. })

@@ -129,8 +129,8 @@ impl SimDisk {
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }
 
-    /// Mirrors a crash of the real files by keeping the shortest prefix of the unsynced writes that results in `found`.
-    /// Returns false if no prefix does.
+    /// Makes this disk match the files that the real storage code recovered after a crash, by keeping the shortest
+    /// prefix of the unsynced writes that results in `found`. Returns false if no prefix does.
     pub fn crash_to(&mut self, found: RecoveredPosition) -> bool {
         while !self.durable.matches(found) {
             let Some(next) = self.queue.pop_front() else { return false };
@@ -148,7 +148,8 @@ impl SimDisk {
         true
     }
 
-    /// Mirrors the loss of the real files. `is_detected` is true if the member knows of the loss.
+    /// Empties this disk, because the files of the real storage code were lost or damaged. `is_detected` is true if the
+    /// member knows of the loss.
     pub fn forget(&mut self, is_detected: bool) {
         self.forgotten.extend(self.durable_txns());
         self.queue.clear();
@@ -166,17 +167,18 @@ impl SimDisk {
         self.durable.accepted > 0
     }
 
-    /// Returns true if the member has the history of some leader.
+    /// Returns true if the member has durably synced with some leader, and has lost no data since.
     pub fn has_synced(&self) -> bool {
         self.durable.current > 0 && !self.has_forgotten && !self.durable.is_lost
     }
 
-    /// Returns true if the member has recorded a loss, or is about to.
+    /// Returns true if the member has recorded on disk that it lost data, or has queued that write.
     pub fn may_be_marked_lost(&self) -> bool {
         self.durable.is_lost || self.queue.iter().any(|it| matches!(it.write, Some(DiskWrite::HistoryLost { .. })))
     }
 
-    /// Records that the leader of `epoch` has learned of the loss, and so must not count the old acknowledgements.
+    /// Records that the leader of `epoch` has learned of this member's data loss, and so must not count its
+    /// acknowledgements of the lost transactions.
     pub fn withdraw_acks(&mut self, epoch: u32) {
         self.forgotten.retain(|(zxid, _)| zxid.epoch() != epoch);
     }

@@ -1,7 +1,7 @@
 //! Deterministic simulation: a whole ensemble in one thread and in virtual time, where a seed determines every event.
 //!
 //! A run has a fault phase and a recovery phase. An oracle checks invariants after every step. At the end, all members
-//! must follow one leader and have the same transactions.
+//! must follow one leader and have the same transactions, unless the faults have left no intact quorum.
 //!
 //! | module | contents |
 //! | --- | --- |

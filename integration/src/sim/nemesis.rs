@@ -127,7 +127,7 @@ pub fn draw_restart_fault(rng: &mut fastrand::Rng, members: usize) -> (u64, SimF
     (rng.u64(20..200), fault)
 }
 
-/// Draws a move of the leader. Its target may be down, an observer, or the leader itself.
+/// Draws a request to transfer leadership. Its target may be unspecified, down, an observer, or the leader itself.
 pub fn draw_move(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     let to = rng.i64(0..=members as i64);
     (draw_delay(rng, 900), SimFault::MoveLeader((to > 0).then_some(to)))

@@ -34,7 +34,7 @@ pub enum DialFailure {
 }
 
 impl DialFailure {
-    /// Draws one of the failures.
+    /// Picks one of the three variants at random.
     pub fn draw(rng: &mut fastrand::Rng) -> Self {
         [DialFailure::Refused, DialFailure::Dropped, DialFailure::Ignored][rng.usize(..3)]
     }
@@ -124,7 +124,7 @@ impl SimNetwork {
         self.blocked_dials.get(&(from, to)).copied()
     }
 
-    /// Returns true if member `at` has accepted `link`.
+    /// Returns true if member `at` is the accepting end of `link`, which is the leader's end.
     pub fn has_accepted(&self, link: LinkId, at: MemberIndex) -> bool {
         self.links.get(&link).is_some_and(|link| link.ends[1] == at)
     }

@@ -27,7 +27,8 @@ pub struct SimOptions<B> {
     pub planted_bug: Option<B>,
     /// True to record a trace of the most recent events.
     pub trace: bool,
-    /// True if half of the faults are an operator's requests to move the leader. No seed sets this.
+    /// True if half of the faults are an operator's requests to move the leader. It is never derived from the seed;
+    /// tests set it explicitly.
     pub moves_leader: bool,
     /// Consensus only: the percentage of proposals that are reconfigurations.
     pub reconfig_percent: u8,

@@ -22,7 +22,7 @@ const INIT_LIMIT_MS: u64 = 20_000;
 /// The interval between two checks for new commits, in milliseconds. It exceeds every latency.
 const STEP_MS: u64 = 250;
 
-/// How the members notice the partition.
+/// How the partition begins, which determines when the members notice it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PartitionOnset {
     /// Packets are dropped, so members wait for `syncLimit`.
@@ -33,7 +33,7 @@ enum PartitionOnset {
     Restart,
 }
 
-/// The directions that work between members.
+/// The connections that still work during a partition, for each direction and each port.
 #[derive(Debug)]
 struct ConnectivityGraph {
     members: usize,
@@ -82,9 +82,9 @@ fn pairs(members: usize) -> impl Iterator<Item = (MemberIndex, MemberIndex)> {
 /// The statistics of the runs for one or more graphs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionReport {
-    /// Number of graphs with a hub.
+    /// Number of graphs with a hub: a member that a quorum reaches on both the election port and the quorum port.
     pub with_hub: usize,
-    /// Number of times that an elected member requested a learner's history.
+    /// Number of times that a newly elected leader asked to copy a learner's history.
     pub history_copies: usize,
     /// The longest time to the first commit after connections were reset or members restarted, in milliseconds.
     pub max_outage_ms: u64,
@@ -113,7 +113,7 @@ impl SimWorld<ConsensusModel> {
         world
     }
 
-    /// Runs a healthy ensemble until the onset. Some members are cut off earlier, so that the logs differ.
+    /// Runs the ensemble until the partition begins. Some members are isolated shortly before, so that the logs differ.
     fn diverge_logs(&mut self) -> Result<(), SimViolation> {
         self.inject(SimFault::StartAll)?;
         self.start_workload();
@@ -143,7 +143,7 @@ impl SimWorld<ConsensusModel> {
             }
         }
         self.run_until(ONSET_MS + STEP_MS)?;
-        // Half of the runs report the election connections that cannot work.
+        // In half of the runs, members are notified that their blocked election connections are down.
         if self.rng.bool() {
             for (at, peer) in pairs(graph.members).filter(|(a, b)| !graph.exchange_votes(*a, *b)) {
                 self.zab_input(at, ZabInput::ElectionLinkDown { peer: self.members[peer].id })?;
@@ -152,7 +152,8 @@ impl SimWorld<ConsensusModel> {
         Ok(())
     }
 
-    /// Runs until the next commit and returns its time, or `None` if there is none by `deadline_ms`.
+    /// Runs in steps of `STEP_MS` until a transaction commits, and returns the time at the end of that step. Returns
+    /// `None` if there is no commit by `deadline_ms`.
     fn run_until_commit(&mut self, deadline_ms: u64) -> Result<Option<u64>, SimViolation> {
         let before = self.oracle.commits.txns().len();
         while self.now_ms < deadline_ms {
@@ -164,7 +165,8 @@ impl SimWorld<ConsensusModel> {
         Ok(None)
     }
 
-    /// Returns the time from the onset to the first commit, or 0 if the graph has no hub.
+    /// Runs one partition, and returns the milliseconds from its start to the first commit. Returns 0 if no member can
+    /// reach a quorum on both ports, in which case no progress is required.
     fn run_partitioned(&mut self, graph: &ConnectivityGraph, onset: PartitionOnset) -> Result<u64, SimViolation> {
         self.diverge_logs()?;
         self.partition(graph, onset)?;

@@ -77,10 +77,11 @@ pub trait SimDriver<M: SimModel> {
     /// Processes all outputs of a member, and then calls [`SimWorld::schedule_sync_and_timer`].
     fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
 
-    /// Handles a member's timer, which may be outdated.
+    /// Handles a member's timer event. The event may be stale, so the member's timeout need not be due.
     fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
 
-    /// Makes a member's writes up to `through` durable. Returns false if the disk failed.
+    /// Makes a member's writes up to `through` durable. Returns false if the disk failed or files are damaged, which
+    /// stops the member.
     fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation>;
 
     /// Reports to a member that its writes up to `through` are durable.
@@ -222,7 +223,7 @@ pub struct SimWorld<M: SimModel> {
     pub events: u64,
     /// The number of successful log reads for learners that were far behind.
     pub log_reads: usize,
-    /// The number of times that an elected member requested a learner's history.
+    /// The number of times that a newly elected leader asked to copy a learner's history.
     pub history_copies: usize,
     queue: SimEventQueue<SimEvent<M::Event>>,
     /// The deferred events of the member that is resuming now.
@@ -275,7 +276,7 @@ where
     /// Repeats a run, and returns its last events, one per line.
     pub fn replay(options: &SimOptions<M::Bug>) -> Vec<String> {
         let mut world = Self::new(SimOptions { trace: true, ..*options });
-        // The caller already knows the result.
+        // Only the trace is needed, because the caller has the result from the first run.
         let _ = world.run();
         world.into_trace()
     }

@@ -71,8 +71,8 @@ fn reject_reserved_option(word: &str) -> Result<(), BenchError> {
     }
 }
 
-/// Returns whether a common option applies to `load`. Also true if the load is invalid by itself, so that its own error
-/// is reported.
+/// Returns whether `load` accepts `option`, which was given before the first load. Also true if the load is invalid by
+/// itself, so that its own error is reported.
 fn accepts_option(load: &[&str], option: &[&str]) -> bool {
     parse_load(load, option).is_ok() || parse_load(load, &[]).is_err()
 }

@@ -1,7 +1,7 @@
-//! `harness compare`: runs the same loads against two servers alternately, for several rounds.
+//! `harness compare`: runs the same loads against two or three servers alternately, for several rounds.
 //!
-//! Alternating makes background noise on the machine affect both servers. Each round yields one ratio, and the spread
-//! of the ratios shows how reliable the result is.
+//! Alternating makes background noise on the machine affect all servers. Each round yields one ratio b/a per metric,
+//! and the spread of the ratios shows how reliable the result is.
 
 mod loads;
 mod server;
@@ -57,7 +57,8 @@ pub struct CompareOptions {
     #[arg(long)]
     json: bool,
 
-    /// Loads to run, each with the syntax of `menagerie bench`; options before the first load apply to all
+    /// Loads to run, each with the syntax of `menagerie bench`; options before the first load apply to every load that
+    /// accepts them
     #[arg(last = true, required = true, value_name = "LOAD")]
     loads: Vec<String>,
 }
@@ -92,7 +93,8 @@ async fn compare_and_print(options: &CompareOptions) -> Result<u8, BenchError> {
     })
 }
 
-/// Runs the rounds and returns the results. After an interrupt, returns the results completed so far.
+/// Runs the rounds and returns the results. After an interrupt, returns the results completed so far, or
+/// `BenchError::Interrupted` if there are none.
 async fn compare(options: &CompareOptions, interrupt: &mut InterruptCounter) -> Result<ComparisonTable, BenchError> {
     let loads = loads::parse(&options.loads)?;
     let target_args: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();

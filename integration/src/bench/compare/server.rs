@@ -29,9 +29,10 @@ const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// Interval between checks of whether the server is listening.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Timeout of one attempt to open the first session. Attempts overlap, but are spaced out so that they do not slow the
-/// server's startup.
+/// Timeout of one attempt to open the first session, and of one `srvr` query.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval between attempts to open the first session. Attempts overlap, but are spaced out so that they do not slow
+/// the server's startup.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Number of log lines shown when a server fails.
@@ -119,8 +120,8 @@ impl SpawnedServer {
         Ok(())
     }
 
-    /// Returns the exit status and log tail of a member that has exited, as a better explanation than `failure`.
-    /// Returns `failure` if all members are still running.
+    /// Returns an error with the exit status and log tail of a member that has exited, which explains more than
+    /// `failure`. Returns `failure` if all members are still running.
     pub(super) fn exit_error_or(&mut self, failure: BenchError) -> BenchError {
         self.members.iter_mut().find_map(SpawnedMember::exit_error).unwrap_or(failure)
     }
@@ -257,7 +258,8 @@ async fn wait_for_session(host: String) {
     }
 }
 
-/// A child process and its descendants. Dropping this value kills the whole process group.
+/// A child process and its descendants. Dropping this value kills the whole process group, unless the child has already
+/// exited.
 struct ProcessGroupGuard(Child);
 
 impl ProcessGroupGuard {

@@ -53,7 +53,8 @@ impl ComparisonTable {
         Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
     }
 
-    /// Adds one round of results for the load at index `load`. Skips metrics that only one of a and b reported.
+    /// Adds one round of results for the load at index `load`. `measurements` has one entry per server. Skips a metric
+    /// unless both servers a and b reported it.
     pub(super) fn add(&mut self, load: usize, measurements: &[LoadMeasurement]) {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;

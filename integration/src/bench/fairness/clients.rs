@@ -40,17 +40,17 @@ pub fn create_znodes(port: u16, children: usize) -> TestResult {
     Ok(())
 }
 
-/// The writes of a client that has one small write outstanding at a time.
+/// The write latencies of a polite client, which has one small write outstanding at a time.
 #[derive(Debug)]
 pub struct PoliteWrites {
     /// The latencies in ascending order. The last write may have failed.
     latencies: Vec<Duration>,
-    /// Whether the client lost its connection.
+    /// Whether the last write failed, because the connection was lost or the server returned an error.
     pub has_failed: bool,
 }
 
 impl PoliteWrites {
-    /// Writes until `is_done` returns true, and sleeps for `think_time` after each write.
+    /// Writes until `is_done` returns true or a write fails, and sleeps for `think_time` after each write.
     pub fn measure(port: u16, think_time: Duration, mut is_done: impl FnMut() -> bool) -> io::Result<Self> {
         let mut connection = RawConnection::with_session(port, SESSION_TIMEOUT_MS)?;
         let write = request_frame(1, OpCode::SetData, &set_data_request(POLITE_PATH, VALUE));
@@ -151,7 +151,7 @@ impl GreedyLoad {
     }
 }
 
-/// Reads the number of replies that each message of `counts` gives.
+/// Reads and discards one batch of replies for each batch size received on `counts`, and adds that size to `answered`.
 fn discard_replies(stream: &TcpStream, counts: mpsc::Receiver<usize>, answered: &AtomicU64) -> io::Result<()> {
     let mut input = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
     for count in counts {
@@ -193,7 +193,8 @@ impl ReaderHerd {
         (0..readers).map(open).collect::<io::Result<_>>().map(ReaderHerd)
     }
 
-    /// Lists the directory on every session. Returns the body sizes of the replies that arrived, in bytes.
+    /// Lists the directory on every session. Returns the body size of each reply in bytes, and leaves out the sessions
+    /// that failed.
     pub fn list(self) -> io::Result<Vec<usize>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let buffer = std::cell::RefCell::new(vec![0; READ_BUFFER_BYTES]);
@@ -225,7 +226,7 @@ impl ReaderHerd {
     }
 }
 
-/// Sends `pairs` pairs of a write and a read at once. Checks that each read returns the write before it.
+/// Sends `pairs` pairs of a write and a read at once. Checks that each read returns the value of the write before it.
 pub fn pipeline_pairs(connection: &mut RawConnection, pairs: i32) -> TestResult {
     let value = |pair: i32| format!("{pair:0100}");
     let frames = (0..pairs).flat_map(|pair| {

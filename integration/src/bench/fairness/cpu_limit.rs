@@ -8,16 +8,17 @@ use std::{fs, io};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The time for which the process runs, and then is stopped, if no cgroup can be created.
+/// The length of each running phase and each stopped phase when signals limit the process, because no cgroup can be
+/// created.
 const HALF_PERIOD: Duration = Duration::from_millis(10);
 
-/// A limit that is lifted on drop.
+/// Limits a server process to half a core until this guard is dropped.
 #[derive(Debug)]
 pub(super) enum ServerCpuLimitGuard {
     /// A cgroup below this program's own, with a quota of 50 ms in every 100 ms.
     Cgroup { folder: PathBuf, pid: u32 },
-    /// A thread that alternates `SIGSTOP` and `SIGCONT` until it receives a message. Between them, the process may use
-    /// several cores.
+    /// A thread that alternates `SIGSTOP` and `SIGCONT` until it receives a message. While it is not stopped, the
+    /// process may use several cores.
     DutyCycle { stop: mpsc::Sender<()>, thread: Option<JoinHandle<()>> },
 }
 

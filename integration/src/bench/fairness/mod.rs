@@ -1,4 +1,5 @@
-//! Measures how well a server isolates a polite client from greedy ones, and pipelining over a long link.
+//! Measures how well a server isolates a polite client, which sends one write at a time, from greedy clients that send
+//! as much as they can. Also measures pipelining through a follower that is far from the leader.
 
 pub mod clients;
 mod cpu_limit;
@@ -18,15 +19,16 @@ use crate::harness::software::ServerSoftware;
 use clients::{GreedyLoad, PoliteWrites, ReaderHerd, SESSION_TIMEOUT_MS};
 use cpu_limit::ServerCpuLimitGuard;
 
-/// The targets: a polite client's p99 beside a greedy client as a multiple of its p99 alone, the slowest write during
-/// the reader herd, and the round trips for the pipelined pairs.
+/// The target for a polite client's p99 latency beside a greedy client, as a multiple of its p99 latency alone.
 const MAX_P99_RATIO: f64 = 10.0;
+/// The target for the slowest write while many clients list the large directory, in milliseconds.
 const MAX_WRITE_MS: f64 = 1_000.0;
+/// The target for the time that `PAIRS` pipelined pairs of write and read take, in round trips to the leader.
 const MAX_ROUND_TRIPS: f64 = 2.5;
 const PAIRS: i32 = 200;
 /// The round-trip time between the distant follower and the leader.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
-/// The time for which both clients run before a measurement starts.
+/// The time for which the clients run before a measurement starts.
 const WARM_UP: Duration = Duration::from_millis(500);
 
 /// A part of the benchmark.
@@ -131,7 +133,7 @@ fn print_figures(rounds: &[Vec<FairnessMeasurement>]) -> bool {
 }
 
 /// Restarts a follower so that it reaches the leader through a proxy, and delays each direction by half of
-/// `round_trip`. Returns the follower's client port.
+/// `round_trip`. Returns the follower's client port and the proxy.
 pub fn add_distance(ensemble: &mut ProcessEnsemble, round_trip: Duration) -> TestResult<(u16, QuorumPortProxy)> {
     let (leader, follower) = (ensemble.wait_for_leader()?, ensemble.follower()?);
     ensemble.member_mut(follower).kill9()?;
@@ -143,7 +145,7 @@ pub fn add_distance(ensemble: &mut ProcessEnsemble, round_trip: Duration) -> Tes
     Ok((ensemble.member(follower).spec().client, proxy))
 }
 
-/// Three members with the benchmark's znodes.
+/// A running ensemble of three members, in which the benchmark's znodes have been created.
 struct FairnessFixture {
     ensemble: ProcessEnsemble,
     distant: Option<(u16, QuorumPortProxy)>,

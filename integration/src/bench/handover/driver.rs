@@ -51,7 +51,7 @@ impl ContenderProcess {
                 format!("unexpected number of handovers: {} for {} contenders", times.len(), self.contenders).into()
             );
         }
-        // The second `mntr` command counts itself as a request.
+        // Subtract the `mntr` command that read `after`, which the server counts as a request.
         let requests = after.requests - before.requests - 1;
         Ok(HandoverStats { times, events: after.events - before.events, requests })
     }

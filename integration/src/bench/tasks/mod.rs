@@ -1,4 +1,5 @@
-//! Measures the master-worker recipe with empty tasks, beside Celery on Redis and beside an older build.
+//! Measures the throughput and latency of the master-worker recipe with empty tasks, and compares them with Celery on
+//! Redis and with an older build.
 //!
 //! The systems take turns within each round, so that a change in the machine's speed affects all of them.
 
@@ -12,9 +13,9 @@ use self::system::{BacklogRound, JobSystem, WORKERS};
 use crate::TestResult;
 use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
 
-/// Minimum ratio of Menagerie's rate to Celery's, at the first backlog.
+/// The target for Menagerie's task rate as a multiple of Celery's, with the first size in `--backlogs`.
 const MIN_CELERY_RATIO: f64 = 10.0;
-/// Minimum ratio of the rate at any other backlog to the rate at the first.
+/// The target for the task rate with each later size in `--backlogs`, as a fraction of the rate with the first size.
 const MIN_BACKLOG_RATIO: f64 = 0.8;
 const MAX_REQUESTS_PER_TASK: f64 = 4.0;
 const MAX_REPLY_BYTES_PER_TASK: f64 = 2_000.0;
@@ -39,7 +40,8 @@ pub struct TaskRateOptions {
     /// Leave out Celery
     #[arg(long, conflicts_with = "python")]
     no_celery: bool,
-    /// A folder with the programs `menagerie` and `harness` of another build, whose idle latency is the target
+    /// A folder with the programs `menagerie` and `harness` of another build, whose idle latency this build must not
+    /// exceed
     #[arg(long, value_name = "FOLDER")]
     baseline: Option<PathBuf>,
 }
@@ -48,13 +50,13 @@ pub struct TaskRateOptions {
 struct MeasuredSystem {
     name: &'static str,
     system: JobSystem,
-    /// Each number of tasks that the system runs, with its rounds.
+    /// Each backlog size, in tasks, with one measurement per round.
     backlogs: Vec<(usize, Vec<BacklogRound>)>,
     /// The median idle latency of each round, in milliseconds.
     latencies: BenchRoundValues,
 }
 
-/// One value for each round.
+/// The values of one metric, one for each benchmark round.
 #[derive(Debug, Default)]
 struct BenchRoundValues(Vec<f64>);
 
@@ -133,7 +135,8 @@ fn check_targets(
     missed
 }
 
-/// Derives a figure from a number of tasks and their round.
+/// A function that computes one figure, such as tasks per second, from a backlog's size and its measurements in one
+/// round.
 type Metric = fn(f64, &BacklogRound) -> f64;
 
 fn submit_rate(tasks: f64, round: &BacklogRound) -> f64 {
@@ -157,7 +160,7 @@ fn reply_bytes(tasks: f64, round: &BacklogRound) -> f64 {
 }
 
 impl MeasuredSystem {
-    /// Warms up `system`.
+    /// Warms up `system` with some unmeasured tasks, and prepares to measure it with each size in `backlogs`.
     fn new(name: &'static str, mut system: JobSystem, backlogs: &[usize]) -> TestResult<Self> {
         system.idle_latencies(10)?;
         if !backlogs.is_empty() {
@@ -196,7 +199,7 @@ impl MeasuredSystem {
 }
 
 impl BenchRoundValues {
-    /// Returns NaN if there are no values, which meets no target.
+    /// Returns the median, or NaN if there are no values. NaN meets no target.
     fn median(&self) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);

@@ -42,16 +42,16 @@ enum BenchTaskBackend {
     Redis { _server: InteractiveProcess, _home: TempDir },
 }
 
-/// The measurements of one backlog.
+/// The measurements of one round, which submits a backlog of tasks to paused workers and then lets them drain it.
 #[derive(Clone, Copy, Debug)]
 pub struct BacklogRound {
     /// Time from the first submit until all tasks were stored.
     pub submit: Duration,
     /// Time from resuming the workers until the client had all results.
     pub drain: Duration,
-    /// Requests that the servers received from all processes during both phases. Zero for Redis.
+    /// Requests that the servers received from all processes during `submit` and `drain`. Zero for Redis.
     pub requests: u64,
-    /// Bytes of replies and watch events that the servers sent during both phases. Zero for Redis.
+    /// Bytes of replies and watch events that the servers sent during `submit` and `drain`. Zero for Redis.
     pub reply_bytes: u64,
 }
 
@@ -139,7 +139,8 @@ impl JobSystem {
         Ok(self.workers.iter().try_for_each(|worker| signal(worker.pid(), name))?)
     }
 
-    /// Waits until the servers agree on their state, and returns their total numbers of requests and of bytes sent.
+    /// Waits until the servers agree on their state, and returns their total numbers of requests received and of bytes
+    /// sent. Returns zeros for Redis.
     fn traffic(&mut self) -> TestResult<(u64, u64)> {
         let BenchTaskBackend::Menagerie { ensemble, .. } = &mut self.store else { return Ok((0, 0)) };
         ensemble.wait_until_in_sync()?;

@@ -51,7 +51,8 @@ pub fn check_unique(history: &RecipeHistory, subject: &str) -> Result<usize, Rec
     Ok(seen.len())
 }
 
-/// Checks that each call returned a higher number than every call that completed before it started.
+/// Checks that each successful call on `subject` returned a higher number than every call that completed before it
+/// started.
 ///
 /// # Errors
 /// Returns the first call that did not.

@@ -52,8 +52,8 @@ impl CommittedState<'_> {
         Ok(())
     }
 
-    /// Checks that the final tree has only znodes that `patterns` allow, and containers, which the service removes
-    /// on its own schedule.
+    /// Checks that the final tree has only znodes that `patterns` allow, and containers, which the service removes on
+    /// its own schedule. Skips `/zookeeper` and the paths in `SESSION_SCOPED`.
     pub fn check_no_leftovers(&self, patterns: &[String]) -> ScenarioResult {
         let containers: BTreeSet<String> = self.tree.containers().collect();
         let mut unvisited = vec!["/".to_owned()];

@@ -28,7 +28,7 @@ struct HoldInterval<'a> {
 }
 
 /// Checks every resource that `is_selected` accepts: its holders' shares never exceed `limit`, and the tokens of
-/// exclusive holders increase. Returns the number of holds.
+/// exclusive holders increase. Returns the number of holds with a non-empty interval.
 ///
 /// # Errors
 /// Returns the first time at which the limit was exceeded, or a token that did not increase.
@@ -149,7 +149,7 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
 
 /// Shortens a hold that overlaps the pause of a member.
 ///
-/// A guard's deadline has one documented exception: a partitioned member may keep answering pings while the quorum
+/// A lock guard's deadline has one documented exception: a partitioned member may keep answering pings while the quorum
 /// expires the session. A paused member does the same when it resumes. So a hold only counts until its session could
 /// have expired, and a hold acquired between then and the member's recovery does not count.
 fn trim_for_pauses<'a>(mut hold: HoldInterval<'a>, pauses: &[(i64, i64)]) -> HoldInterval<'a> {
@@ -186,7 +186,8 @@ fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViol
     Ok(())
 }
 
-/// Checks that each exclusive hold has a higher token than every earlier hold, exclusive or not.
+/// Checks that each exclusive hold has a higher token than every earlier hold, exclusive or not. A holder that resumes
+/// its own hold may keep its token.
 fn check_tokens(history: &RecipeHistory, holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
     let mut sorted: Vec<&HoldInterval<'_>> = holds.iter().collect();
     sorted.sort_by_key(|hold| hold.from);
@@ -234,7 +235,7 @@ mod tests {
         assert_eq!(check_lines(&format!("a lock held 1 5 1 {FAR}, b other held 2 6 1 {FAR}"), 1), Ok(1));
     }
 
-    /// A killed holder records nothing further, so only its deadline ends the hold.
+    /// A killed holder records nothing further, so its hold ends only at the last deadline that its guard reported.
     #[test]
     fn hold_lasts_until_the_guard_deadline() {
         let next = format!("b lock held 2 6 1 {FAR}");

@@ -66,7 +66,7 @@ impl RecipeHistory {
         all[all.len().saturating_sub(MAX_EXCERPT_LINES)..].to_vec()
     }
 
-    /// Returns the intervals in which a member was paused.
+    /// Returns the intervals in which a member was paused, in nanoseconds. A pause without a resume ends at `i64::MAX`.
     pub(crate) fn pauses(&self) -> Vec<(i64, i64)> {
         let mut pauses: Vec<(&str, i64, i64)> = Vec::new();
         for line in &self.lines {

@@ -49,7 +49,7 @@ impl QueueObservations {
     }
 }
 
-/// The directories and the capacity of a queue.
+/// The znode paths and the capacity of a queue.
 pub struct QueuePaths {
     /// The directory of the items.
     pub items: String,
@@ -61,7 +61,7 @@ pub struct QueuePaths {
     pub limit: Option<usize>,
 }
 
-/// The state of every item, according to the committed transactions.
+/// The state of every queue item, according to the committed transactions.
 #[derive(Default)]
 pub struct CommittedQueueState {
     /// The ids of the committed puts, in order.

@@ -30,7 +30,8 @@ impl CounterScenario {
 
     fn counter(&self, actor: &RecipeActor, name: &str) -> Counter {
         let counter = Counter::at(format!("/{name}")).on(&actor.client).layout(self.layout);
-        // Without receipts, any lost reply makes the outcome indeterminate, which only the simulation accepts.
+        // Receipt znodes let a client find out whether its write was applied. Without them, any lost reply makes the
+        // outcome indeterminate, which only the simulation accepts.
         if actor.journal.is_simulated() && !actor.is_settling && actor.one_in(4) {
             counter.without_receipts()
         } else {

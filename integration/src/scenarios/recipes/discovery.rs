@@ -12,7 +12,7 @@ use crate::scenarios::failure::require_unless_timed_out;
 
 const NAME: &str = "discovery";
 const BASE: &str = "/discovery";
-/// The payload of every instance in the settle phase.
+/// The payload that every instance publishes after the faults have stopped.
 const FINAL: i64 = -1;
 
 /// The `discovery` scenario: actors register, update and unregister service instances. Resolvers may only return
@@ -23,8 +23,8 @@ pub struct DiscoveryScenario;
 /// The last session and the instance id of an actor's previous registration.
 struct PreviousServiceRegistration(i64, String);
 
-/// Updates the session of the `PreviousServiceRegistration` after a step, because a registration continues across
-/// sessions.
+/// On drop, stores the actor's current session id in its stashed `PreviousServiceRegistration`, because the
+/// registration may have moved to a new session during the step.
 struct UpdateSessionOnDrop<'a>(&'a RecipeActor);
 
 impl Drop for UpdateSessionOnDrop<'_> {
@@ -118,7 +118,8 @@ async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>>
         return Ok(registration);
     }
     let (session, payload) = (actor.client.session_id(), actor.journal.id());
-    // A new session reuses the previous id, whose znode may still exist. The session id is 0 before connecting.
+    // A new session reuses the previous instance id, whose znode may still exist. The session id is 0 before
+    // connecting.
     let previous = actor.unstash().filter(|PreviousServiceRegistration(before, _)| ![0, session].contains(before));
     let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |PreviousServiceRegistration(_, id)| id);
     actor.stash(PreviousServiceRegistration(session, id.clone()));

@@ -9,7 +9,7 @@ use super::prelude::*;
 use crate::scenarios::history::SESSION_ENDED;
 
 const NAME: &str = "double-barrier";
-/// The history subject under which each actor records its znode after entering a barrier.
+/// The history subject under which each actor records the path of its znode after entering a barrier.
 const ENTERED: &str = "double-barrier-entered";
 /// Actors move to a new barrier at this interval, in nanoseconds, so that the arrival count starts from zero again.
 const ROUND: i64 = 3_000 * MS;

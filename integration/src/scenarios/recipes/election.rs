@@ -48,7 +48,7 @@ async fn campaign(actor: &RecipeActor) -> ScenarioResult {
     actor.hold_and_release(NAME, 1, leadership, LeadershipGuard::resign).await
 }
 
-/// Runs until the actor has led once without interruption.
+/// Takes part in the election through `Election::run`, until the actor has led once without interruption.
 async fn run(actor: &RecipeActor) -> Result<(), Error> {
     let (election, journal, time) =
         (Election::at("/election").on(&actor.client), &actor.journal, actor.random_duration(200));
@@ -57,7 +57,7 @@ async fn run(actor: &RecipeActor) -> Result<(), Error> {
         async move {
             match record_hold(&journal, NAME, 1, &lead, tokio::time::sleep(time)).await {
                 Some(()) => ControlFlow::Break(()),
-                // The election must drop this work and campaign again.
+                // Leadership was lost. The election must drop this future and campaign again.
                 None => std::future::pending().await,
             }
         }

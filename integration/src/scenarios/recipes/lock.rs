@@ -111,7 +111,8 @@ async fn hold_both(actor: &RecipeActor) -> ScenarioResult {
     actor.release(guards, MultiLockGuard::release).await
 }
 
-/// Holds a lock until it is revoked. If the holder misses the request, the run never ends.
+/// Acquires a lock, requests its revocation, and waits until it is lost. If the guard misses the request, the run never
+/// ends.
 async fn hold_until_revoked(actor: &RecipeActor, name: &str) -> ScenarioResult {
     let lock = Lock::at(lock_path(name)).on(&actor.client);
     let guard = actor.maybe_cancel(800, lock.acquire().revoke_after(actor.random_duration(100)).into_future()).await?;
@@ -132,7 +133,7 @@ async fn acquire_durable(actor: &RecipeActor) -> ScenarioResult {
 }
 
 /// Tries to reclaim the durable lock, which must exist if `claim` is `Certain` and must not exist if it is `None`.
-/// Succeeds only if the actor no longer owned the lock.
+/// Returns `Ok` only if there was no lock to reclaim.
 async fn reclaim(actor: &RecipeActor, claim: Option<DurableLockClaim>) -> ScenarioResult {
     let lock = Lock::at(lock_path(NAMES[0])).on(&actor.client);
     let reclaimed = actor.maybe_cancel(800, lock.reclaim(actor.host())).await;

@@ -17,7 +17,8 @@ const KIND: &str = "echo";
 const SUBMIT: &str = "master-worker-submit";
 /// The history subject that maps each task to its input, as seen by its submitter and in its result.
 const INPUT: &str = "master-worker-input";
-/// The history subject that lists awaited tasks. A cancelled wait may have consumed the result without recording it.
+/// The history subject that lists the tasks that an actor has waited for. They do not count as lost, because a
+/// cancelled wait may have consumed the result without recording it.
 const AWAIT: &str = "master-worker-wait";
 /// The history subject that maps each dead letter to the task that replaced it.
 const REQUEUE: &str = "master-worker-requeue";
@@ -36,11 +37,12 @@ const KEYED: &str = "keyed";
 const BEHAVIORS: [&str; 8] =
     ["plain", "plain", FAILS_ONCE, HANGS_ONCE, FAILS_ALWAYS, FAILS_PERMANENTLY, CANCELLED, KEYED];
 
-/// The attempts of a task that always fails. Other tasks have no limit.
+/// The attempt limit of a task that always fails. Other tasks have no limit.
 const MAX_ATTEMPTS: u32 = 2;
 const TIMEOUT: Duration = Duration::from_millis(200);
 const BACKOFF: Duration = Duration::from_millis(20);
-/// The recorded outcome of a cancelled task. The ids of executions are not negative.
+/// The value that the history records for a cancelled task. It cannot be mistaken for the id of an execution, which is
+/// never negative.
 const CANCELLED_OUTCOME: i64 = -1;
 
 /// The `master-worker` scenario: actors take turns as master, worker and submitter. No task may be lost or get two
@@ -82,12 +84,13 @@ impl RecipeScenario for MasterWorkerScenario {
         let collect = async {
             for (name, _) in tasks(actor).list().await? {
                 let is_keyed = name.contains('@');
-                // Only a killed process may leave a collected task behind. Otherwise, leave it for the leak check.
+                // A task whose outcome was recorded may remain only if its submitter was killed. The simulation kills
+                // no clients, so it leaves such a task for the leak check to report.
                 if is_keyed || !actor.journal.is_simulated() || !actor.journal.has_fact(NAME, &name) {
                     let task = tasks(actor).attach_raw(name.as_str()).await?;
                     record_outcome(actor, &name, task.completed().await)?;
                 }
-                // Collecting keeps a task that has a key.
+                // Reading the result does not delete a task that has a key, so delete it here.
                 if is_keyed {
                     let path = format!("{ROOT}/tasks/{name}");
                     let delete = actor.client.multi().delete(&format!("{path}/status"), Version::Any);
@@ -208,7 +211,7 @@ async fn submit(actor: &RecipeActor) -> ScenarioResult<TaskHandle<Bytes>> {
     let position = task_number(task.name());
     actor.journal.record(INPUT, RecipeHistoryEvent::Found { position, value: id });
     if behavior == KEYED {
-        // The check of the inputs fails if this input replaces the first one.
+        // Submit the same key again with another input. `check` fails if that input replaces the first one.
         let again = prepare(actor.journal.id());
         let again = async { again.await.map_err(|error| actor.classify_write_error(error)) };
         let again = actor.maybe_cancel(100, again).await?;

@@ -74,7 +74,7 @@ fn newest(actor: &RecipeActor, stage: &str, set: i64) -> usize {
     versions.iter().filter_map(|version| version.parse().ok()).max().unwrap_or(0)
 }
 
-/// Runs a program, and records each step that it reports as applied.
+/// Runs a migration that knows `version` steps, and records each step that it reports as applied.
 async fn apply(actor: &RecipeActor, set: i64, version: usize) -> ScenarioResult {
     let completed = newest(actor, "completed", set);
     actor.journal.record_fact(&format!("{NAME}-started/{set}"), version);
@@ -94,11 +94,12 @@ async fn apply(actor: &RecipeActor, set: i64, version: usize) -> ScenarioResult 
     Ok(())
 }
 
-/// Builds a program whose steps each write their number to the same znode.
+/// Builds a migration with `version` steps, each of which writes its number to the same znode.
 fn migration(actor: &RecipeActor, set: i64, version: usize) -> Migration {
     (1..=version).fold(Migration::at("/migration", set.to_string()).on(&actor.client), |migration, step| {
         let (path, data) = (format!("/migrated/{set}"), step.to_string());
-        // In the simulation a repeated or reordered write shows in the log. Elsewhere it has to fail to be noticed.
+        // The simulation finds a repeated or reordered write in the transaction log. With real servers, the version
+        // check must make such a write fail.
         let expected = if actor.journal.is_simulated() { Version::Any } else { Version::Is(step as i32 - 2) };
         migration.step(step_name(step), |writes| match step {
             1 => writes.create(path, data),

@@ -19,7 +19,7 @@ const NAME: &str = "partition";
 #[derive(Debug)]
 pub struct PartitionRecipeScenario;
 
-/// One future per held share. Each returns the name of its item after releasing it.
+/// One future for each item that the actor holds. Each returns the name of its item after releasing it.
 type ShareFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
@@ -60,8 +60,7 @@ impl RecipeScenario for PartitionRecipeScenario {
         actor.maybe_cancel(50, shares.leave()).await
     }
 
-    /// Holds shares until every actor has seen an even assignment, in which its own shares match the items assigned to
-    /// it.
+    /// Holds shares until every actor has seen an even assignment, and holds exactly the items assigned to it.
     async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
         let mut shares = require(join.await)?;
@@ -157,7 +156,7 @@ async fn hold(actor: &RecipeActor, share: PartitionShareGuard) -> ScenarioResult
     };
     match record_hold(&actor.journal, &resource, 1, &*share, work).await {
         Some(outcome) => outcome?,
-        // A write after the loss must not overtake the next holder.
+        // The share is lost. A fenced write with it must not succeed after a write of the next holder.
         None => actor.fenced_write(&resource, share.fenced(), &share).await?,
     }
     actor.release(share, PartitionShareGuard::release).await?;

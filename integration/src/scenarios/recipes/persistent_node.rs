@@ -107,7 +107,7 @@ async fn unstash_or_start(actor: &RecipeActor) -> ScenarioResult<TrackedPersiste
     Ok(TrackedPersistentNode { node, data: id.to_string() })
 }
 
-/// Sets new data on the node. A call that is cancelled or times out must take effect too.
+/// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
 async fn update(actor: &RecipeActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };

@@ -27,13 +27,13 @@ const MAX_CLOCK_LAG: Duration = Duration::from_millis(50);
 /// delivered after its acknowledgement.
 ///
 /// The simulation varies the layout and the limits, removes items by id, and accounts for every item from the
-/// transaction log. The default variant instead uses the calls that move an item to a new znode (`nack_after`, `reject`
-/// and `put_back`), and accounts for every item from the history.
+/// transaction log. The default variant, which runs against real servers, instead uses the calls that move an item to a
+/// new znode (`nack_after`, `reject` and `put_back`), and accounts for every item from the history.
 pub struct QueueScenario {
     layout: QueueLayout,
     capacity: Option<usize>,
     max_deliveries: Option<u32>,
-    /// The input for the check of the transaction log, or `None` in the default variant.
+    /// The clients' observations, which the simulation compares with the transaction log. `None` with real servers.
     observations: Option<Mutex<QueueObservations>>,
 }
 
@@ -52,7 +52,7 @@ impl RecipeScenario for QueueScenario {
                 return actor.maybe_cancel(200, queue.put_back(&letter)).await.map(drop);
             }
             5 if self.has_ids() => return self.remove(actor).await,
-            // Only odd actors block indefinitely, so that the even ones keep putting.
+            // Only odd-numbered actors block indefinitely, so that the others keep putting items.
             6..9 if actor.number % 2 == 1 => take_unless_drained(actor, &queue).await?,
             9..12 => Some(actor.cancel_within(500, queue.take()).await?),
             _ => actor.maybe_cancel(500, queue.try_take()).await?,
@@ -80,7 +80,7 @@ impl RecipeScenario for QueueScenario {
     }
 
     /// Checks that each delivered item was put, has one holder, and is not delivered or acknowledged again after an
-    /// acknowledgement. In the default variant, also checks that no item is lost.
+    /// acknowledgement. With real servers, where `check_commits` is not called, also checks that no item is lost.
     fn check(&self, history: &RecipeHistory) -> Result<usize, RecipeViolation> {
         holders::check(history, 1, |subject| subject.starts_with("queue/"))?;
         let (puts, mut acknowledged_at) = (calls::of(history, PUT), BTreeMap::new());
@@ -120,7 +120,7 @@ impl RecipeScenario for QueueScenario {
     fn lasting_paths(&self) -> Vec<String> {
         let QueuePaths { items, locks, dead, .. } = self.paths();
         match self.observations {
-            // The parent holds the sequence counter.
+            // The parent of the items remains, because it holds the sequence counter.
             None => vec![items],
             Some(_) => vec![format!("{items}/*"), format!("{dead}/*"), locks, self.sibling("receipts")],
         }
@@ -151,7 +151,8 @@ impl QueueScenario {
         }
     }
 
-    /// Returns the queue, on the server's clock, because the simulation does not control the process's wall clock.
+    /// Returns a queue handle that measures delays on the server's clock, because the simulation does not control the
+    /// process's wall clock.
     fn queue(&self, actor: &RecipeActor) -> Queue<QueueItem> {
         let queue = Queue::at(PATH).on(&actor.client).layout(self.layout).server_clock().consumer(actor.host());
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
@@ -166,7 +167,8 @@ impl QueueScenario {
         QueuePaths { items, locks, dead: self.sibling("dead"), limit: self.capacity }
     }
 
-    /// Returns the path of a directory next to that of the items.
+    /// Returns the path of the queue's directory `name`: a child of `PATH` in the Kazoo and native layouts, and
+    /// otherwise `PATH` with the suffix `-name`.
     fn sibling(&self, name: &str) -> String {
         format!(
             "{PATH}{}{name}",
@@ -203,7 +205,7 @@ impl QueueScenario {
         if self.has_ids() {
             put = put.id(format!("put-{id}"));
         }
-        // Only odd actors wait indefinitely for room, so that the even ones keep consuming.
+        // During the faults, only odd-numbered actors wait indefinitely for room, so that the others keep consuming.
         if !actor.is_settling && (actor.number.is_multiple_of(2) || actor.one_in(2)) {
             put = put.timeout(actor.random_duration(1_500));
         }

@@ -48,7 +48,7 @@ impl RecipeScenario for SemaphoreScenario {
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let (semaphore, max_permits) = (self.semaphore(actor), self.max_permits as usize);
         if self.is_resizable && (!actor.journal.has_fact(NAME, "resized") || actor.one_in(5)) {
-            // Never cancelled, because it could then take effect after the final resize in the settle phase.
+            // The resize is never cancelled, because it could then take effect after the final resize in `settle`.
             semaphore.resize(actor.random_below(max_permits + 1) as u32).await?;
             actor.journal.record_fact(NAME, "resized");
             return Ok(());

@@ -43,7 +43,7 @@ impl RecipeScenario for SequenceScenario {
     }
 
     fn lasting_paths(&self) -> Vec<String> {
-        // The parent holds the sequence counter.
+        // The parent of the sequential znodes remains, because it holds the sequence counter.
         vec!["/names".to_owned()]
     }
 }

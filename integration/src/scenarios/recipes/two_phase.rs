@@ -169,7 +169,7 @@ async fn unfinished(actor: &RecipeActor) -> ScenarioResult<Vec<UnfinishedTxn>> {
     Ok(list)
 }
 
-/// Aborts the transaction or waits for its votes, for a limited time.
+/// Aborts the transaction or waits for its decision, and then waits until it is finished. Both waits have a time limit.
 async fn coordinate(actor: &RecipeActor, coordinator: TwoPhaseCoordinator) -> ScenarioResult {
     let decide = async {
         tolerate_no_node(if actor.one_in(6) {

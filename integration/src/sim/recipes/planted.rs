@@ -37,7 +37,7 @@ impl RecipeSimBug {
         (RecipeSimBug::NoBug, "innocent"),
     ];
 
-    /// Returns the corresponding server bug, or `None` if this bug is in the lock.
+    /// Returns the corresponding server bug, or `None` for the variants that use the hand-written lock.
     pub fn server_bug(self) -> Option<service::ServiceBug> {
         (self == RecipeSimBug::WatchLost).then_some(service::ServiceBug::WatchLost)
     }
@@ -120,7 +120,7 @@ impl BuggyLockScenario {
         }
     }
 
-    /// Deletes all of this session's lock znodes. The real recipe achieves the same by other means.
+    /// Deletes all of this session's lock znodes, retrying until that succeeds or the session ends.
     async fn clean_up(&self, client: &Client) {
         while !client.has_ended() {
             let Ok(()) = client.sync(DIRECTORY).await else { continue };

@@ -84,7 +84,7 @@ pub fn run(name: &str, options: &RecipeSimOptions) -> Result<RecipeSimReport, Si
     play(name, options).0
 }
 
-/// Returns the last events before this seed's violation, one per line.
+/// Repeats a run with tracing on, and returns its last events, one per line.
 pub fn trace(name: &str, options: &RecipeSimOptions) -> Vec<String> {
     play(name, &RecipeSimOptions { trace: true, ..options.clone() }).1
 }

@@ -51,7 +51,7 @@ struct SimClient {
     last_received_ms: u64,
     last_sent_ms: u64,
     has_crashed: bool,
-    /// True once a write of this client has succeeded after the fault phase.
+    /// True once a write of this client has been answered without an error after the fault phase. Any multi counts.
     wrote_after_faults: bool,
     /// True once the client has sent its final reads.
     sent_final_reads: bool,
@@ -223,7 +223,8 @@ impl ServiceWorld {
                 client.ahead_of_unknown.get_or_insert(client.protocol.in_flight());
                 self.send_frame(index, UNKNOWN_REQUEST.to_bytes());
             }
-            // Every third client only reads, because a pending write would hold up its syncs on a deposed leader.
+            // During the faults, every third client only syncs and reads, because a pending write would hold up its
+            // syncs on a deposed leader.
             _ if index % 3 == 2 && !self.faults_have_ended() => {
                 let path = self.draw_path();
                 self.send_request(index, ClientRequest::Sync { path: path.clone() });
@@ -354,7 +355,8 @@ impl ServiceWorld {
             return Ok(());
         }
         let output = connection.run(&running.shared);
-        // These two bugs cause lag too. Leave them to the checks that they are meant to test.
+        // The two planted bugs below also cause lag. Skip the lag check for them, so that they are found by the checks
+        // that they are meant to test.
         if running.role != ZabRole::Looking
             && !matches!(self.options.planted_bug, Some(ServiceBug::SyncNotConfirmed | ServiceBug::FuzzyTreeServed))
         {

@@ -1,7 +1,8 @@
 //! Storage faults: members lose or corrupt files while they are down, and must repair themselves from the leader.
 //!
 //! The faults are limited to the kinds that a member can detect, as the book's page "Damaged disks" describes them.
-//! Most runs also keep a quorum of members intact. The others check that no write is lost even then.
+//! Most runs also keep a quorum of members intact. The other runs may damage a majority, and check that no committed
+//! write is lost even then.
 
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{QuorumVerifier, ZabInput};
@@ -13,8 +14,8 @@ use super::{ServiceEvent, ServiceWorld, SimViolation};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{SimDriver, SimEvent};
 
-/// Number of commits before which no directory is wiped. Until the first leader is established, a wiped member is
-/// indistinguishable from a new one.
+/// With `db.autocreate=true`, the number of commits that must precede the wiping of a data directory. Until the first
+/// leader is established, a wiped member is indistinguishable from a new one.
 const MIN_COMMITS_BEFORE_WIPE: usize = 5;
 
 /// A step of the storage fault schedule.
@@ -94,8 +95,9 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Returns whether the loss of all files of member `at` can be detected. With `db.autocreate=true` it cannot if the
-    /// members without data form a quorum, because they look like a new ensemble.
+    /// Returns whether the data directory of member `at` may be wiped, which requires that the loss can be detected.
+    /// With `db.autocreate=true` it cannot if the members without data form a quorum, because they look like a new
+    /// ensemble.
     fn may_wipe(&self, at: MemberIndex) -> bool {
         let is_empty = |id| {
             let mut members = self.members.iter().enumerate();

@@ -172,7 +172,8 @@ impl SimDriver<ServiceSimulationState> for ServiceWorld {
 }
 
 impl ServiceWorld {
-    /// Checks that the member has not refused a leader, and records its last commit as a server does.
+    /// Checks that the member has not refused a leader. Also stores its last committed zxid on its disk, as a real
+    /// server does.
     fn check_refusal(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let member = &mut self.members[at];
         let Some(running) = &member.running else { return Ok(()) };
@@ -183,7 +184,8 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Checks that a member with history finds no conflict between its tree and a snapshot in `message`.
+    /// Checks that a snapshot in `message` does not contradict the tree of member `to`. Skips a member that has lost
+    /// data.
     fn check_lineage(&self, to: MemberIndex, message: &LinkMessage) -> Result<(), SimViolation> {
         if let (LinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
             && running.replica.peer().epochs().has_history()
@@ -334,7 +336,7 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Checks that a member that leads or counts towards a new epoch's quorum has not forgotten anything.
+    /// Checks that a member that leads or counts towards a new epoch's quorum has not lost data to a storage fault.
     fn check_may_vote(&self, at: MemberIndex) -> Result<(), SimViolation> {
         if self.members[at].disk.has_forgotten() {
             return violated(self.now_ms, "only intact members vote", format!("member {at} votes after it lost data"));
@@ -342,9 +344,11 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Notes that the leader `at` now knows of any data loss of the learner on `link`.
+    /// Records that the leader `at` now knows of any data loss of the learner on `link`, so that the learner's lost
+    /// acknowledgements no longer count towards a commit.
     fn withdraw_forgotten_acks(&mut self, at: MemberIndex, link: LinkId) -> Result<(), SimViolation> {
-        // The transactions that the leader has applied so far were committed before it knew.
+        // First check the transactions that the leader has applied so far, which may still rely on the lost
+        // acknowledgements.
         self.verify(at)?;
         let role = self.members[at].running.as_ref().map(|it| it.role);
         if let (Some(ZabRole::Leading { epoch }), Some(learner)) = (role, self.network.other_end(link, at)) {
@@ -373,7 +377,8 @@ impl ServiceWorld {
             (Some(ServiceBug::SyncNotConfirmed), ZabPacket::Ping { zxid, touches: None }) => {
                 Some(ZabPacket::Ping { zxid: *zxid, touches: Some(Vec::new()) })
             }
-            // A learner also waits for its first probe before it serves, which would hide an early UPTODATE.
+            // `FuzzyTreeServed` needs this forged reply too: a learner does not serve until its first lag probe is
+            // answered, which would hide the early UPTODATE.
             (
                 Some(ServiceBug::LagNotMeasured | ServiceBug::FuzzyTreeServed),
                 ZabPacket::Revalidate { session: PROBE_SESSION, .. },

@@ -20,7 +20,8 @@ pub enum FileDamage {
     ZeroedBlock,
     /// One bit of one file is inverted.
     FlippedBit,
-    /// One bit of the last log record is inverted, and the watermarks may not have reached the disk.
+    /// One bit of the last log record is inverted, and the `watermarks` file, which reveals lost data, may be out of
+    /// date.
     FlippedBitInLastRecord,
     /// All transaction logs are deleted.
     EmptyLogDirectory,
@@ -29,9 +30,9 @@ pub enum FileDamage {
 }
 
 impl FileDamage {
-    /// Damages the durable files in `dirs`, the snapshot and the log directory. Returns the changed file, if there is
-    /// only one. The watermarks and the record of earlier damage may be that file only if
-    /// `may_change_evidence` is true.
+    /// Damages the durable files in `dirs`, the snapshot and the log directory. Returns the file that was picked, or
+    /// `None` if there is none or a directory was emptied. The files `watermarks` and `damaged`, from which recovery
+    /// detects damage, can be picked only if `may_change_evidence` is true.
     pub(super) fn apply(
         self,
         disk: &MemDisk,
@@ -75,7 +76,8 @@ impl FileDamage {
             FileDamage::ZeroedBlock => bytes[at / 512 * 512..written.min(at / 512 * 512 + 512)].fill(0),
             _ => bytes[at] ^= 1 << rng.u8(..8),
         }
-        // An epoch that has increased looks like one that ZooKeeper wrote.
+        // Skip damage that increases the number in an epoch file. Recovery cannot tell it from an epoch that ZooKeeper
+        // wrote.
         let epoch = |bytes: &[u8]| str::from_utf8(bytes).ok()?.trim().parse::<u32>().ok();
         if epoch(&bytes) <= epoch(&original) {
             disk.insert_file(path, &bytes);

@@ -78,7 +78,8 @@ impl PipelineHost for SimPipelineHost {
 
     fn tag(&mut self, _: Option<OpCode>, _: &mut Bytes) {}
 
-    /// Every fourth connection behaves as on a server that is short of memory, where writes wait behind reads.
+    /// Returns false for every fourth connection, as on a server that is short of memory. Such a connection serves its
+    /// reads itself, so its writes wait behind them.
     fn may_dispatch_reads(&self) -> bool {
         !self.conn.is_multiple_of(4)
     }

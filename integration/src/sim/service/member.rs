@@ -26,7 +26,8 @@ pub type ServiceMember = world::SimMember<ServiceSimulationState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
 pub struct SimMachineState {
-    /// A mirror of the simulated disk, in runs that use the real storage code.
+    /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
+    /// real storage.
     storage: Option<RealStorage>,
     /// The inconsistency that the last crash left in the files, if any.
     storage_error: Option<String>,
@@ -38,7 +39,8 @@ pub struct SimMachineState {
     work_per_iteration: u64,
     /// The offset of the member's wall clock, in milliseconds.
     pub wall_offset_ms: i64,
-    /// The snapshot that the member's state is built on, if it is not the exact result of its transactions.
+    /// The serialized tree, possibly fuzzy or corrupt, that the member's state is rebuilt from. If `None`, the state is
+    /// rebuilt by replaying all transactions.
     pub image: Option<TreeImage>,
 }
 
@@ -114,7 +116,7 @@ impl ServiceMember {
         }
         let (log, mut recovered) = self.disk.recover(RECENT_LOG_ENTRIES)?;
         let rebuilt = self.machine.image.as_ref().and_then(|image| image.rebuild(&log));
-        // A crash has undone the installation of an image that the log does not continue.
+        // If the log does not continue the snapshot image, a crash has undone its installation, so discard it.
         self.machine.image.take_if(|_| rebuilt.is_none());
         let (mut tree, mut sessions) = rebuilt.unwrap_or_else(|| replay_log(&log, planted_bug));
         if let Some(storage) = &mut self.machine.storage {
@@ -131,7 +133,8 @@ impl ServiceMember {
         let sink = MessageSink::default();
         self.config.next_ensemble = last_config(&log);
         let shared = Arc::new(SharedReplicaState::new(tree, sessions, Box::new(sink.clone())));
-        // Some restarts ask for ZooKeeper's passwords, so that protection ends and starts again under faults.
+        // Some restarts have no secret, which makes the ensemble use ZooKeeper's session passwords. This tests
+        // switching between the two kinds of password under faults.
         let has_secret = planted_bug.is_some() || self.incarnation % 4 != 3;
         let config = ReplicaConfig {
             session_secret: has_secret.then(|| format!("{} {now_ms}", self.id).into()),
@@ -247,8 +250,8 @@ fn config(server_id: u8) -> ReplicaConfig {
     ReplicaConfig {
         tick_ms: TICK_MS,
         min_session_timeout_ms: 200,
-        // A member that asks for ZooKeeper's passwords may wait this long to be admitted, and must then still have time
-        // to sync within the recovery period. No client asks for a longer timeout.
+        // A member that uses ZooKeeper's session passwords may wait this long to be admitted, and must then still have
+        // time to sync within the recovery period. No client asks for a longer timeout.
         max_session_timeout_ms: 3_000,
         extended_types_enabled: false,
         enforce_quota: false,

@@ -54,7 +54,7 @@ pub fn run(options: &ServiceOptions) -> Result<ServiceReport, SimViolation> {
     ServiceWorld::new(options.clone()).run()
 }
 
-/// Clients stop sending new requests this many milliseconds before the run ends.
+/// Clients send their final reads this many milliseconds before the run ends, and afterwards only pings.
 pub const QUIET_MS: u64 = 1_500;
 
 /// The state of one run of the service simulation.
@@ -79,7 +79,7 @@ pub struct ServiceReport {
     pub damages: usize,
     /// Number of runs that ended without a leader because too many members had lost data.
     pub without_quorum: usize,
-    /// Number of times that a member gave up its tree because a quorum had another.
+    /// Number of times that a member discarded its tree because a quorum agreed on a different digest.
     pub outvoted: u64,
     /// The clients' operations.
     pub clients: check::HistorySummary,
@@ -192,7 +192,8 @@ impl ServiceWorld {
     }
 
     /// Checks that all members follow one leader and have the same state, that live clients are served, and that the
-    /// sessions of dead clients have expired. An ensemble in which storage faults have left no quorum may stay down.
+    /// sessions of dead clients have expired. An ensemble in which storage faults have left no quorum may stay down,
+    /// and one that still disputes a corrupt tree is not checked further.
     pub fn check_recovered(&mut self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
         if self.model.damages > 0 && !self.has_voting_quorum() && self.members.iter().any(ServiceMember::is_looking) {

@@ -32,7 +32,8 @@ pub enum ServiceBug {
     SyncAnsweredLocally,
     /// The leader counts each PING as answered as soon as it sends it, so it answers a `sync` without a quorum.
     SyncNotConfirmed,
-    /// A learner counts each probe as answered as soon as it sends it, so it does not notice that it lags.
+    /// A learner counts each lag probe (a REVALIDATE packet) as answered as soon as it sends it, so it does not notice
+    /// that it lags.
     LagNotMeasured,
     /// A snapshot lacks its last transaction.
     SnapshotShort,
@@ -40,13 +41,13 @@ pub enum ServiceBug {
     LogNotSynced,
     /// Recovery does not fsync the files that it has read.
     RecoveryNotSynced,
-    /// Recovery ignores the watermarks, and so misses lost tails, lost logs and lost epoch files.
+    /// Recovery ignores the `watermarks` file, and so misses lost tails, lost logs and lost epoch files.
     WatermarksIgnored,
     /// Recovery takes a complete last record with a flipped bit for a torn write.
     FlippedBitTakenForTornWrite,
     /// A member votes although recovery has found damage.
     DamagedMemberVotes,
-    /// An empty member keeps its vote although the ensemble has had a leader.
+    /// A member with an empty data directory votes although the ensemble has had a leader.
     EmptyMemberTrusted,
     /// A running member does not record on disk that it has lost its history.
     LossNotPersisted,
@@ -56,9 +57,9 @@ pub enum ServiceBug {
     FuzzyTreeServed,
     /// A learner discards its tree whenever it differs from the leader's, even without a quorum.
     FollowerAlwaysWrong,
-    /// A tree that was copied from the leader counts as independent evidence.
+    /// When tree digests are compared, a tree that was copied from the leader counts as an independent vote.
     CopyCounted,
-    /// A learner keeps a tree that a quorum contradicts.
+    /// A learner keeps its tree although a quorum agrees on a different digest.
     VerdictIgnored,
     /// A past ordering bug, re-enabled inside the production request pipeline.
     Pipeline(PipelineBug),
@@ -98,7 +99,8 @@ impl ServiceBug {
         (ServiceBug::Pipeline(PipelineBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
     ];
 
-    /// Returns true if this bug is in the handling of storage faults, so that finding it needs runs with such faults.
+    /// Returns true if this bug is in recovery or in the handling of storage faults, so that finding it needs the real
+    /// storage code.
     pub fn needs_storage_faults(self) -> bool {
         matches!(
             self,

@@ -135,8 +135,8 @@ impl RealStorage {
 
     /// Performs `writes` and makes them durable. If `may_snapshot` is true, sometimes also starts a snapshot.
     ///
-    /// If `may_fail` is true, the disk occasionally fails. The result is then false, and the member must stop. The
-    /// same happens if the member finds damaged files.
+    /// Returns false if the member must stop, because it found damaged files or the disk failed. The disk fails only
+    /// occasionally, and only if `may_fail` is true.
     pub fn sync(
         &mut self,
         writes: &[(DiskWrite, Vec<EncodedTxn>)],
@@ -193,8 +193,8 @@ impl RealStorage {
         damage: Option<FileDamage>,
     ) -> Result<CrashOutcome, String> {
         let keeps_page_cache = damage.is_none() && self.rng.u8(..3) == 0;
-        // Only the watermarks reveal most kinds of damage. So the crash comes between two writes, and after the
-        // operating system has written the watermarks back.
+        // Recovery detects most kinds of damage only through the `watermarks` file. So before such damage, the crash
+        // interrupts no write, and that file is made durable first.
         if damage.is_some_and(|damage| damage != FileDamage::FlippedBitInLastRecord) {
             // The file is missing if it was lost earlier.
             let _ = self.disk.write_back(&Path::new(DIR).join(WATERMARKS_FILE));
@@ -226,7 +226,7 @@ impl RealStorage {
 
     fn damage_files(&mut self, damage: FileDamage) -> TestResult {
         let watermarks = Path::new(DIR).join(WATERMARKS_FILE);
-        // Damage to both the watermarks and another file cannot be detected.
+        // Add no damage once the `watermarks` file is damaged, because recovery could not detect it.
         if self.damages.contains(&Some(watermarks.clone())) {
             return Ok(());
         }
@@ -266,7 +266,8 @@ impl RealStorage {
         })
     }
 
-    /// Handles a storage error as the server's disk thread does. Only a storage fault may cause damage.
+    /// Handles a storage error as the server's disk thread does. If it reports damage after an injected storage fault,
+    /// marks the history as lost and returns false. Any other error fails the run.
     fn on_error(&mut self, error: &Error) -> Result<bool, String> {
         match self.store.as_mut().filter(|_| error.is_damage() && !self.damages.is_empty()) {
             Some(store) => store.mark_history_lost(&error.to_string()).map(|()| false).map_err(|it| it.to_string()),

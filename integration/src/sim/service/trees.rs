@@ -20,7 +20,7 @@ use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{LinkMessage, SimEvent};
 
-/// The znode that the fault changes. It is part of the digest, and no client uses it.
+/// The znode that the corruption fault changes. It is part of the tree's digest, and no client uses it.
 const CORRUPTED_PATH: &str = "/zookeeper";
 
 /// The snapshots in transit and the state of the corruption fault.
@@ -35,12 +35,13 @@ pub struct SimSnapshotTransfers {
     corrupts_next_sender: bool,
     /// Whether all voters had the corrupt tree at some time, so that no comparison can find the right one.
     is_truth_lost: bool,
-    /// For each member and incarnation, how often it has been outvoted.
+    /// For each member and incarnation, how often it has discarded its tree because a quorum agreed on a different one.
     pub(super) outvoted: BTreeMap<(MemberIndex, u64), u64>,
 }
 
 impl ServiceWorld {
-    /// Returns false in runs whose planted bug acts on the list of transactions in a snapshot or a log.
+    /// Returns whether snapshots are also sent as serialized trees. False if the planted bug concerns neither fuzzy
+    /// snapshots nor digests, because some of the other bugs act on the list of transactions in a snapshot or a log.
     fn uses_images(&self) -> bool {
         use ServiceBug::{CopyCounted, FollowerAlwaysWrong, FuzzyTreeServed, VerdictIgnored};
         matches!(
@@ -109,8 +110,8 @@ impl ServiceWorld {
         }
     }
 
-    /// Reads the sender's tree as the snapshot arrives, so that the image has the changes made during the transfer.
-    /// If that tree is gone, the learner gets the exact state.
+    /// Reads the sender's tree as the snapshot arrives, so that the image has the changes made during the transfer. If
+    /// the sender is down or has replaced its tree, there is no image, and the learner replays `txns` instead.
     pub(super) fn finish_transfer(&mut self, link: LinkId, txns: &[EncodedTxn]) {
         if let Some((from, cursor, sessions)) = self.model.trees.sending.remove(&link)
             && let Some(running) = &self.members[from].running
@@ -148,7 +149,8 @@ impl ServiceWorld {
         }
     }
 
-    /// Checks that member `at` raises no alarm without a cause, and never gives up a correct tree.
+    /// Checks that member `at` reports no digest mismatch before a tree has been corrupted. Also checks that it never
+    /// discards a correct tree, unless all voters have had the corrupt one.
     pub(super) fn check_digest_alarms(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let member = &self.members[at];
         let Some(running) = &member.running else { return Ok(()) };
@@ -172,8 +174,8 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Checks that a corrupt tree survives a run only if the evidence does not suffice to replace it. Returns whether
-    /// the members still dispute it, in which case some of them may have been refused a snapshot.
+    /// Checks that a corrupt tree survives a run only if no quorum of correct trees can outvote it. Returns whether the
+    /// members still dispute which tree is correct, in which case some of them may have been refused a snapshot.
     pub(super) fn check_corruption_repaired(&self) -> Result<bool, SimViolation> {
         let running = || self.members.iter().filter_map(|member| member.running.as_ref());
         if self.oracle.corruption.is_none() || (self.model.trees.is_truth_lost && running().all(is_corrupt)) {
