@@ -1,4 +1,4 @@
-//! Plants the incidents of the book's page "Why is it slow?" in three members that carry a light, even load.
+//! Reproduces the incidents of the book's page "Why is it slow?" on a three-member ensemble under a light, even load.
 
 use std::io;
 use std::process::Command;
@@ -37,7 +37,7 @@ pub enum Incident {
 /// Three members and their clients. Dropping it ends the incident and stops the members.
 #[derive(Debug)]
 pub struct IncidentFixture {
-    /// Runs the clients.
+    /// The runtime on which the clients' tasks run.
     runtime: Runtime,
     strace: Option<KillOnDrop>,
     /// The members.
@@ -70,8 +70,8 @@ impl IncidentFixture {
         Ok(scene)
     }
 
-    /// Starts `incident`, and returns the texts with which a finding must name the culprit. Returns `None` if the
-    /// incident needs strace and that is unavailable.
+    /// Starts `incident`, and returns the strings that a correct diagnosis must contain, such as the znode's path and
+    /// the session id. Returns `None` if the incident needs strace and that is unavailable.
     pub fn plant(&mut self, incident: Incident) -> TestResult<Option<Vec<String>>> {
         let (client, path) = match incident {
             Incident::PollingClient => (self.runtime.block_on(self.start_polling())?, POLLED_PATH),

@@ -69,7 +69,7 @@ impl AdminPort {
         Ok(HttpResponse { status, head, body: response.split_off(end + 4) })
     }
 
-    /// Repeats a GET request until the response satisfies `is_wanted`.
+    /// Repeats a GET request until the response satisfies `is_wanted`. Fails after `WAIT_TIMEOUT`.
     pub fn wait(self, path: &str, is_wanted: impl Fn(&HttpResponse) -> bool) -> io::Result<HttpResponse> {
         let began = Instant::now();
         loop {

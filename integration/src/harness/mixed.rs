@@ -18,7 +18,7 @@ pub struct MixedLayout {
 }
 
 /// Every mix of three voters with either software leading, plus the two layouts with one observer of the other
-/// software. The member with the highest id wins the first election, so the intended leader is the last voter.
+/// software. The member with the highest id usually wins the first election, so the intended leader is the last voter.
 pub const MIXED_LAYOUTS: [MixedLayout; 6] = [
     MixedLayout { voters: "tto", observers: "", leader: 'o' },
     MixedLayout { voters: "ott", observers: "", leader: 't' },
@@ -84,7 +84,8 @@ impl MixedLayout {
         Ok(ensemble)
     }
 
-    /// Restarts leaders until one runs the intended software, and returns its id.
+    /// Restarts the leader until the elected one runs the intended software, and returns its id. Fails after ten
+    /// restarts.
     pub fn ensure_leader(&self, ensemble: &mut ProcessEnsemble) -> io::Result<i64> {
         for _ in 0..10 {
             let leader = ensemble.wait_until_all_serve()?;

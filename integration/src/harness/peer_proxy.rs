@@ -13,7 +13,7 @@ use super::ensemble::{MemberSpec, ProcessEnsemble};
 const CHUNK_BYTES: usize = 8 * 1024;
 /// The kernel's receive buffer on a link with limited bandwidth. By default it would grow to several megabytes.
 const RECEIVE_BUFFER_BYTES: usize = 128 * 1024;
-/// The time that a slow link takes for one byte, which allows 50 kB/s.
+/// The time to forward one byte after `set_slow(true)`, which gives 50 kB/s.
 const SLOW_BYTE_TIME: Duration = Duration::from_micros(20);
 
 /// A proxy through which one member reaches another's quorum port. It stops accepting connections on drop.
@@ -31,7 +31,8 @@ struct QuorumProxyState {
     delay_us: AtomicU64,
     is_cut: AtomicBool,
     is_stopped: AtomicBool,
-    /// The learner's and the leader's end of each forwarded connection, and only the learner's end of the others.
+    /// The socket to the learner and the socket to the leader, for each accepted connection. The latter is `None` if
+    /// the connection was accepted after `cut`.
     connections: Mutex<Vec<(TcpStream, Option<TcpStream>)>>,
 }
 
@@ -53,7 +54,8 @@ impl QuorumPortProxy {
         Ok(QuorumPortProxy { address, state })
     }
 
-    /// Limits the rate towards the learner, or removes the limit. The proxy buffers the backlog, followed by the close.
+    /// Limits the rate towards the learner to 50 kB/s, or removes the limit. The proxy keeps reading from the leader
+    /// and buffers the backlog. If the leader closes the connection, the learner sees that only after the backlog.
     pub fn set_slow(&self, is_slow: bool) {
         self.state.is_slow.store(is_slow, Ordering::SeqCst);
     }

@@ -16,7 +16,8 @@ use crate::port;
 /// Time allowed for a server to start serving or to exit. It is generous because a JVM on a loaded machine needs
 /// several seconds.
 const START_STOP_TIMEOUT: Duration = Duration::from_secs(90);
-/// A ZooKeeper server that is still starting may leave a probe's connection open.
+/// Timeout of each `srvr` probe during startup. It is short because a ZooKeeper server that is still starting may leave
+/// the connection open without answering.
 const STARTUP_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A standalone server under test. Dropping it kills the process and deletes its directory.

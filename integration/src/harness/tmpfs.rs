@@ -11,7 +11,8 @@ use super::requirement;
 pub struct SmallTmpfs(tempfile::TempDir);
 
 impl SmallTmpfs {
-    /// Mounts a file system of `mib` MiB. If mounting is not permitted, reports the test as skipped and returns `None`.
+    /// Mounts a file system of `mib` MiB. If mounting is not permitted, prints a skip notice and returns `None`, or
+    /// fails if `MENAGERIE_REQUIRE` lists `mount`.
     pub fn mount(mib: u32) -> io::Result<Option<Self>> {
         let disk = SmallTmpfs(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
         let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], disk.path());

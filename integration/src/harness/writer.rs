@@ -22,7 +22,7 @@ const CREATES_PER_BATCH: usize = 8;
 enum ObservedWriteOutcome {
     /// The create succeeded and returned this path.
     Acknowledged(String),
-    /// The connection was lost before the reply.
+    /// The write was sent and may have been applied. Usually, the connection was lost before the reply.
     Unknown,
     /// The request was never sent.
     NotSent,
@@ -205,7 +205,8 @@ impl WriterGroup {
         Ok(())
     }
 
-    /// Waits for the writes in flight, and returns the number of creates acknowledged in this round.
+    /// Stops the writers, waits for their writes in flight, and returns the number of creates acknowledged in this
+    /// round.
     pub async fn stop(&mut self) -> TestResult<usize> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(writer) = self.running.join_next().await {
@@ -251,7 +252,8 @@ async fn payloads(reader: &Client, parent: &str) -> Result<BTreeMap<String, Vec<
     Ok(found)
 }
 
-/// Maps a connection loss to `Unknown` or `NotSent`. Any other error is returned and fails the test.
+/// Maps an error after which the write may have been applied to `Unknown`, and a connection loss before sending to
+/// `NotSent`. Any other error is returned and fails the test.
 fn outcome_of_error(error: Error) -> Result<ObservedWriteOutcome, Error> {
     match error {
         error if error.may_have_applied() => Ok(ObservedWriteOutcome::Unknown),

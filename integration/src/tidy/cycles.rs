@@ -1,8 +1,8 @@
 //! Finds import cycles between files and between folders.
 //!
 //! A file imports another if it names an item that the other defines; re-exports are followed to the definition. A
-//! folder imports whichever modules its files import. A `mod.rs` and the files below it may import each other, but
-//! siblings, whether files or folders, must have an order.
+//! folder imports whichever modules its files import. A `mod.rs` and the files below it may import each other, but the
+//! imports among siblings, whether files or folders, must not form a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,8 @@ impl ModuleGraph<'_> {
         found.filter(|definer| !definer.starts_with(from) && !from.starts_with(definer)).collect()
     }
 
-    /// Returns the module that defines the item that `path` names in `from`, or `None` for an item of another crate.
+    /// Returns the module that defines the item that `path` names in `from`. Returns `None` for an item of another
+    /// crate. Follows at most `steps` imports and re-exports.
     fn defining_module(&self, from: &ItemPath, path: &[String], steps: usize) -> Option<ItemPath> {
         let steps = steps.checked_sub(1)?;
         let first = path.first()?;

@@ -15,13 +15,13 @@ const MAX_RATIO: f64 = 1.0 / 3.0;
 
 #[derive(clap::Args)]
 pub(crate) struct FailoverArgs {
-    /// The number of leader kills on each side
+    /// The number of leader changes for each software, or with --graceful for each kind of change
     #[arg(long, default_value_t = 20)]
     rounds: usize,
     /// Fail if the median failover time misses its target
     #[arg(long)]
     check_target: bool,
-    /// Alternate between moving Menagerie's leader and restarting it gracefully; a move must pause writes no longer
+    /// Compare moving Menagerie's leader with restarting it gracefully; the target is that a move is not slower
     #[arg(long)]
     graceful: bool,
 }

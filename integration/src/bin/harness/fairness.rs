@@ -1,4 +1,5 @@
-//! `harness fairness`: measures a polite client beside greedy ones, and pipelining through a distant follower.
+//! `harness fairness`: measures how much heavy clients delay a light client, and the speed of pipelined requests
+//! through a follower with a high-latency link to the leader.
 
 use std::path::PathBuf;
 

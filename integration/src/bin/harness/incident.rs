@@ -1,4 +1,5 @@
-//! `harness incident`: keeps one of the book's incidents going, to look at it in `menagerie top` and the console.
+//! `harness incident`: reproduces one incident of the book's page "Why is it slow?" until interrupted, so that it can
+//! be inspected in `menagerie top` and the web console.
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::incident::{Incident, IncidentFixture};
@@ -7,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
 pub(crate) struct SlownessIncidentArgs {
-    /// The incident to plant
+    /// The cause of slowness to reproduce
     #[arg(value_enum)]
     incident: Incident,
     /// Seconds of normal load before the incident starts

@@ -45,21 +45,21 @@ enum HarnessCommand {
     Differential(differential::DifferentialCommand),
     /// Kill the leader under load and measure the time to the next acknowledged write
     Failover(failover::FailoverArgs),
-    /// Measure a polite client beside greedy clients and a herd of readers, and pipelining through a distant follower
+    /// Measure how much heavy clients delay a light one, and pipelining through a follower with a high-latency link
     Fairness(fairness::FairnessArgs),
     /// Measure lock handover among many contenders, for Menagerie, zookeeper-client and Curator
     Handover(handover::HandoverArgs),
     /// Send malformed input to a server while healthy clients use it
     Hostile(hostile::HostileArgs),
-    /// Plant a cause of slowness in three members, and keep it going until Ctrl-C
+    /// Start three servers with a known cause of slowness, and keep them running until Ctrl-C
     Incident(incident::SlownessIncidentArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
     Migration(migration::MigrationArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
     QueueRate(queue_rate::QueueRateArgs),
-    /// Let members rejoin by snapshot while the tree changes, and fail on any digest alarm
+    /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch
     Rejoin(rejoin::RejoinArgs),
-    /// Increment a file under `menagerie-run lock` while servers and runners fail (needs network namespaces)
+    /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
     RunChaos(run_chaos::RunnerChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::SideBySideArgs),

@@ -1,4 +1,4 @@
-//! `harness rejoin`: members rejoin by snapshot while the tree changes, and no member may raise a digest alarm.
+//! `harness rejoin`: members rejoin by snapshot while the tree changes, and no member may report a digest mismatch.
 
 use std::time::Duration;
 

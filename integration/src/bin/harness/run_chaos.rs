@@ -1,4 +1,5 @@
-//! `harness run-chaos`: increments a file under `menagerie-run lock` while servers and runners fail.
+//! `harness run-chaos`: increments a file under `menagerie-run lock` while servers and runners fail. A runner is one
+//! `menagerie-run` process, which runs a shell command while it holds the lock.
 //!
 //! Every command appends its fencing token to a log, repeatedly. Two commands have overlapped if a token follows a
 //! higher one. Each fault hits a holder whose command keeps logging for longer than the session timeout.
@@ -24,10 +25,12 @@ use menagerie_integration::harness::{binary, wait};
 const SESSION_TIMEOUT: &str = "4s";
 /// Long enough for the holder's session to expire and for other commands to run.
 const FAULT_DURATION: Duration = Duration::from_secs(7);
-/// How long a runner may be unable to run before it counts as paused. A shorter delay of SIGKILL causes no overlap.
+/// How long a `menagerie-run` process may go without the CPU before it counts as paused. After a shorter stall, it
+/// still kills its command before the next holder's command starts.
 const MAX_STALL: Duration = Duration::from_millis(600);
 
-/// The command. While the file `hold` exists, one command creates `holder`, and keeps running until that is removed.
+/// The shell command that runs under the lock. It increments the file `counter`. If the file `hold` exists, the first
+/// command to create the file `holder` then keeps logging until the harness removes `holder`.
 const SCRIPT: &str = r#"
 log() { echo "$MENAGERIE_TOKEN $PPID $1" >>log; }
 log start
@@ -80,7 +83,8 @@ pub(crate) fn run(args: &RunnerChaosArgs) -> TestResult {
     let Some(prefix) = &args.inside else {
         return Ok(NamespaceNetwork::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
     };
-    // With this `syncLimit`, a partitioned follower answers pings for as long as a session lasts without them.
+    // Eight ticks equal the session timeout, so a partitioned follower keeps answering a client's pings until the
+    // leader is about to expire that session.
     let mut ensemble = ProcessEnsembleBuilder::three(&software)?.in_network(prefix).set("syncLimit", "8").start()?;
     let directory = tempfile::tempdir()?;
     let home = directory.path();
@@ -122,8 +126,8 @@ fn repeat(command: &mut Command, home: &Path, stop: &AtomicBool) -> io::Result<V
         let mut last_idle = Instant::now();
         while !stop.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(100));
-            // A runner that gets the CPU when it needs it is nearly always asleep. A stall of the whole machine delays
-            // this thread too.
+            // A healthy runner is nearly always asleep, so one that is not seen asleep for `MAX_STALL` has stalled.
+            // This also detects a stall of the whole machine, which delays this thread too.
             let state = fs::read_to_string(format!("/proc/{}/status", runner.id())).unwrap_or_default();
             let (exit, now) = (runner.try_wait()?, Instant::now());
             if now.duration_since(last_idle) > MAX_STALL {
@@ -209,8 +213,8 @@ fn stalled_holders(log: &[LogEntry<'_>]) -> BTreeSet<u32> {
     stalled
 }
 
-/// Fails if a command overlapped a later one although its runner was neither `paused` nor stalled, or if an increment
-/// was lost.
+/// Fails if a command overlapped a later one although its runner was neither `paused` nor stalled. Also fails if the
+/// counter exceeds the number of commands, or if an increment was lost although no holder stalled.
 fn check(home: &Path, paused: &BTreeSet<u32>) -> TestResult {
     // The last command may still be running, so read the counter both before and after the log.
     let read_counter = || -> TestResult<u64> { Ok(fs::read_to_string(home.join("counter"))?.trim().parse()?) };

@@ -1,6 +1,6 @@
 //! Runs hostile peers against one server while healthy clients use it. The test fails if a healthy client sees an
-//! error, if the server's memory grows, or if an acknowledged write is lost, even after the server is killed and
-//! restarted.
+//! error, if the server panics, or if an acknowledged write is lost, even after the server is killed and restarted. It
+//! also fails if the server's memory exceeds a limit, or keeps growing in a run of at least one minute.
 
 pub mod frames;
 mod handshakes;

@@ -33,8 +33,8 @@ impl HostilePlaintextClient {
         HostilePlaintextClient { port, rng: Rng::with_seed(seed), stalled: Vec::new(), sent: 0, opened: 0 }
     }
 
-    /// Opens a connection and performs one random protocol violation. Errors are ignored: the server is expected to
-    /// disconnect the peer.
+    /// Opens a connection and misuses it in one random way. Errors are ignored, because the server may disconnect the
+    /// peer at any time.
     pub(super) fn misbehave(&mut self) {
         let Some(mut connection) = self.connect() else { return };
         match self.rng.u8(..10) {

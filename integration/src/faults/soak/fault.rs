@@ -51,7 +51,7 @@ pub struct FaultRecord {
     pub began: Duration,
     /// When the fault was reverted.
     pub ended: Duration,
-    /// When all members served again.
+    /// When all members served again and writes had resumed.
     pub recovered: Duration,
     /// The evidence that the fault took effect.
     pub evidence: FaultEvidence,

@@ -25,8 +25,9 @@ pub struct SoakVerdict {
 }
 
 impl SoakHistory {
-    /// Records a stall of the whole machine as a pause of the members. The checker then shortens the overlapping holds,
-    /// because a lock guard's deadline does not account for a member that resumes with stale state.
+    /// Records a stall of the whole machine as a pause of the members. The checker then assumes an earlier end for the
+    /// lock holds that overlap it, because a lock guard's deadline does not account for a member that resumes with
+    /// stale state.
     pub fn record_stall(&mut self, stall: &Range<i64>) {
         let line =
             |at, event| RecipeHistoryLine { at, client: "soak".to_owned(), subject: "machine".to_owned(), event };

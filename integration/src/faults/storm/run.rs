@@ -211,7 +211,7 @@ impl RecipeStormProgress {
         );
     }
 
-    /// Returns a message for each client that is stuck in the final pass.
+    /// Returns a message for each client that has started a recipe in the final pass, but has not finished the pass.
     fn stuck(&self) -> Vec<String> {
         let mut last: BTreeMap<&str, &RecipeHistoryLine> = BTreeMap::new();
         for line in self.history.lines.iter().filter(|line| line.client.ends_with(FINAL_PASS_SUFFIX)) {

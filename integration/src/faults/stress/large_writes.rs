@@ -54,8 +54,8 @@ impl LargeWritesStats {
     }
 }
 
-/// Runs the large-writes scenario, and reports lost writes, lost learners, leader changes and peak memory. Fails for
-/// ZooKeeper, which lacks the limits under test.
+/// Runs the large-writes scenario, and reports acknowledged writes, lost learners, leader changes and peak memory.
+/// Fails for ZooKeeper, which lacks the limits under test.
 pub async fn run(target: &StressedServerSoftware, options: &LargeWritesOptions) -> TestResult<StressReport> {
     if target.is_zookeeper() {
         return Err("large-writes tests limits that only Menagerie has; run it without --zookeeper".into());

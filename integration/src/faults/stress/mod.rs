@@ -41,7 +41,7 @@ pub enum StressScenario {
     StuckDisk,
 }
 
-/// The server software under test. Menagerie runs with jemalloc, as in the book's systemd unit.
+/// The server software under test. `harness stress` runs Menagerie with jemalloc, as the book's systemd unit does.
 #[derive(Clone, Debug)]
 pub struct StressedServerSoftware(pub ServerSoftware);
 

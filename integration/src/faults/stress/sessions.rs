@@ -28,7 +28,7 @@ pub struct SessionsStressOptions {
     /// The number of ephemeral znodes per session
     #[arg(long, default_value_t = 10)]
     each: usize,
-    /// Kill the leader at the same moment
+    /// Kill the leader at the same moment, or with --close, once all sessions are closed
     #[arg(long)]
     kill_leader: bool,
     /// Close the sessions instead of dropping their connections

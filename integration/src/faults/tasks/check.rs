@@ -9,8 +9,8 @@ use super::journal::{TaskChaosJournalEntry, TaskOutcome};
 
 /// The `max_attempts` of a task. A flaky task has one more.
 pub const MAX_ATTEMPTS: u32 = 3;
-/// Maximum number of workers that a poison task may abort. Deaths that it shares with other tasks do not count as
-/// attempts.
+/// Maximum number of workers that a poison task may abort. It exceeds `MAX_ATTEMPTS` because a worker's death counts as
+/// an attempt only if the task was running alone on that worker.
 const MAX_POISON_STARTS: usize = MAX_ATTEMPTS as usize + 2;
 /// Number of poison tasks in a large run. Each costs several session timeouts.
 const MAX_POISON_TASKS: u32 = 20;
@@ -23,7 +23,7 @@ pub(super) struct ChaosTask(pub(super) u32, pub(super) TaskBehavior);
 
 impl TaskKind for ChaosTask {
     const NAME: &str = "chaos";
-    /// The value, and the id of the worker process.
+    /// The computed value, and the process id of the worker that computed it.
     type Output = (u64, u32);
 }
 
@@ -37,27 +37,27 @@ impl ChaosTask {
 /// What a task's handler and its submitter do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TaskBehavior {
-    /// Returns at once.
+    /// The handler returns at once.
     Succeeds,
-    /// Returns after a while, so that faults find running tasks.
+    /// The handler returns after a delay, so that faults hit running tasks.
     Slow,
-    /// Fails its first attempt only.
+    /// The handler fails in the first attempt only.
     Flaky,
-    /// Fails every attempt.
+    /// The handler fails in every attempt.
     Fails,
-    /// Fails with a permanent error.
+    /// The handler fails with a permanent error, which is not retried.
     FailsPermanently,
-    /// Panics in every attempt.
+    /// The handler panics in every attempt.
     Panics,
-    /// Runs into its timeout in every attempt.
+    /// The handler never returns, so every attempt times out.
     Hangs,
-    /// Aborts the worker's process.
+    /// The handler aborts the worker's process.
     Poison,
-    /// Is cancelled during a long delay.
+    /// The task is submitted with a long delay, and cancelled before it starts.
     CancelledWaiting,
-    /// Never returns, and is cancelled once it runs.
+    /// The handler never returns, and the client cancels the task once it runs.
     CancelledRunning,
-    /// Returns at once, and is cancelled right after its submit.
+    /// The handler returns at once, and the client cancels the task right after submitting it.
     CancelledRacing,
 }
 
@@ -85,7 +85,7 @@ impl TaskBehavior {
         matches!(self, Self::CancelledWaiting | Self::CancelledRunning | Self::CancelledRacing)
     }
 
-    /// Returns a part of the error with which every attempt of task `number` ends, or `None` if the task is innocent.
+    /// Returns a substring of the planned error of task `number`, or `None` if the task must not end as a dead letter.
     pub fn error(self, number: u32) -> Option<String> {
         match self {
             Self::Fails | Self::FailsPermanently | Self::Panics => Some(format!("planned error of task {number}.")),

@@ -1,4 +1,4 @@
-//! The client process: submits the released tasks, cancels some, and records every outcome.
+//! The client process: submits tasks as the parent process releases them, cancels some, and records every outcome.
 //!
 //! After a kill, its successor continues from the journal. It never submits a task that the journal or the servers
 //! already have, so a task that the recipe loses stays lost, and a task that it duplicates stays behind as a znode.
@@ -98,7 +98,8 @@ impl TaskChaosClient {
         }
     }
 
-    /// Records the tasks that the predecessor submitted just before it was killed.
+    /// Adds to the journal the tasks that the previous client process submitted, but did not record before it was
+    /// killed.
     async fn adopt_unrecorded_tasks(&self, ledger: &TaskLedger) -> TestResult {
         let names = match until_answered(|| self.client.get_children("/tasks")).await {
             Err(error) if error.is_no_node() => return Ok(()),
@@ -118,7 +119,7 @@ impl TaskChaosClient {
         let submit = self.tasks.submit_all(tasks.clone()).max_attempts(MAX_ATTEMPTS).result_ttl(FOREVER);
         let results = submit.await?;
         for (index, task) in tasks.iter().enumerate() {
-            // The stream reports why a task has no name.
+            // A task has no name if its submit failed. The `results` stream then yields the error.
             if let Some(name) = results.name(index) {
                 self.journal.record(&TaskChaosJournalEntry::Submitted(task.0, name.to_owned()))?;
             }
@@ -145,7 +146,8 @@ impl TaskChaosClient {
     }
 
     async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<Output>> {
-        // A flaky task must survive as many worker deaths as any other innocent task, besides its planned failure.
+        // A flaky task gets an extra attempt for its planned failure, so that it survives as many worker deaths as a
+        // task that never fails.
         let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == TaskBehavior::Flaky);
         let submit = self.tasks.submit(task).max_attempts(max_attempts).backoff(BACKOFF, BACKOFF).result_ttl(FOREVER);
         let is_planted = self.plant_bugs && task.0 == PLANTED_LOSS;
@@ -162,11 +164,13 @@ impl TaskChaosClient {
         Ok(handle)
     }
 
-    /// Records the outcomes of `tasks`. If `is_observed`, a predecessor has read them and may have deleted the tasks.
+    /// Records the outcomes of `tasks` in the journal. If `is_observed`, a killed client process has already read them
+    /// and may have deleted the tasks.
     async fn collect(&self, tasks: &[ChaosTask], mut results: TaskResults<Output>, is_observed: bool) -> TestResult {
         loop {
             let next = poll_fn(|context| {
-                // The stream deletes a task once it has yielded its outcome, so a kill must not separate the two steps.
+                // The stream deletes a task once it has yielded its outcome. The lock keeps the parent from killing
+                // this process between the yield and the journal entry.
                 let kill_lock = self.journal.lock_kills();
                 results.poll_next_unpin(context).map(|next| (next, kill_lock))
             });

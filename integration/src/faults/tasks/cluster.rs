@@ -106,8 +106,8 @@ impl TaskCluster {
         self.server_fault.is_none() && self.peers.iter().all(|peer| peer.paused_until.is_none())
     }
 
-    /// Returns the index of a running peer or the id of the server that `target` currently refers to. `master` is the
-    /// process id of the last elected master.
+    /// Returns the index of a running peer or the id of the server that `target` currently refers to, or `None` if no
+    /// such process can take a fault now. `master` is the process id of the last elected master.
     pub(super) fn find(
         &self,
         target: TaskChaosFaultTarget,

@@ -6,16 +6,17 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// One step of one process. `task` is a task's number, from which its behaviour follows.
+/// One step of one process. Unless stated otherwise, an entry identifies a task by its number, which also determines
+/// the task's behaviour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskChaosJournalEntry {
     /// The client may submit the tasks with lower numbers than this.
     Released(u32),
     /// The process with this id became the active master.
     Elected(u32),
-    /// A task's submit was acknowledged with this name.
+    /// The task with this number was submitted, and got this name.
     Submitted(u32, String),
-    /// The process with the second number as its id started a task's handler.
+    /// A worker started a task's handler. The fields are the task's number and the worker's process id.
     Started(u32, u32),
     /// A worker cancelled the running handler of the task with this name, to hand the task back.
     Interrupted(String),

@@ -2,7 +2,8 @@
 //! killed and paused.
 //!
 //! Some tasks fail, panic, hang, are cancelled or abort their worker. Every task must have exactly one outcome, which
-//! must fit its [behaviour](check::TaskBehavior), and no znode may remain. [`run::run`] is the entry point.
+//! must fit its [behaviour](check::TaskBehavior). No znode may remain, except for the recipe's empty directories.
+//! [`run::run`] is the entry point.
 
 pub mod check;
 mod client;

@@ -21,7 +21,8 @@ use crate::TestResult;
 
 /// The session timeout of every peer.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the master keeps the submit receipts of a killed client. Tasks set their own, much longer limit.
+/// The master's default `result_ttl`. Every task sets a much longer one, so this only limits how long the master keeps
+/// the submit receipts of a killed client.
 const RECEIPT_TTL: Duration = Duration::from_secs(15);
 const WORKER_CONCURRENCY: usize = 64;
 const SLOW_TASK_DURATION: Duration = Duration::from_millis(300);

@@ -87,7 +87,8 @@ fn run_in(folder: &Path, software: &ServerSoftware, options: &TaskChaosOptions, 
 }
 
 impl TaskChaosRun {
-    /// Releases the tasks in one slice per fault, so that every fault hits a busy cluster on a machine of any speed.
+    /// Injects the faults, and waits for all tasks to finish. Before each fault, it allows the client to submit another
+    /// slice of the tasks, so that every fault hits a busy cluster on a machine of any speed.
     fn run_tasks(&mut self, options: &TaskChaosOptions, rng: &mut fastrand::Rng) -> TestResult {
         let peers = [TaskChaosProcessRole::Worker, TaskChaosProcessRole::Master, TaskChaosProcessRole::Client]
             .map(TaskChaosFaultTarget::Peer);
@@ -124,8 +125,8 @@ impl TaskChaosRun {
         })
     }
 
-    /// Removes the dead letters and stops the peers. Returns a description of everything that is left. Does not wait
-    /// for any cleanup unless `is_passing`.
+    /// Removes the dead letters and stops the masters, workers and client. Returns a description of each leak and each
+    /// missing dead letter. Waits for znodes to be cleaned up only if `is_passing`.
     fn shut_down(&mut self, is_passing: bool) -> TestResult<Vec<String>> {
         self.cluster.ensemble.wait_until_all_serve()?;
         self.cluster.stop(TaskChaosProcessRole::Client, STALL_TIMEOUT)?;

@@ -35,7 +35,7 @@ pub enum LeaderChange {
     Kill,
     /// `SIGTERM`, as in a graceful restart.
     Restart,
-    /// The operator action.
+    /// The `MoveLeader` operator action, which transfers leadership without stopping the process.
     Move,
 }
 
@@ -123,7 +123,7 @@ impl FailoverTest {
             }
         }
         if change != LeaderChange::Kill {
-            // Only now has the old leader certainly stopped committing.
+            // After a graceful change, the old leader may have committed writes until now, so count from here.
             self.meter.mark_fault();
         }
         let failure = format!("no write was acknowledged after leader {leader} was replaced");

@@ -44,8 +44,8 @@ impl CommittedTxns {
         Ok(())
     }
 
-    /// Reads the transactions that were applied, and therefore committed, since the last call. Call it regularly: a
-    /// member that receives a snapshot deletes its logs.
+    /// Reads the transactions that were applied, and therefore committed, since the last call. Skips members that are
+    /// not serving. Call it regularly: a member that receives a snapshot deletes its logs.
     pub fn read_new(&mut self, ensemble: &ProcessEnsemble) -> TestResult {
         let from = self.0.keys().next_back().copied().unwrap_or(Zxid::ZERO);
         for member in ensemble.members() {

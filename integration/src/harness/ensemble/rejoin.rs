@@ -1,4 +1,5 @@
-//! The rejoin soak: members rejoin by snapshot while the tree changes, and no member may raise a digest alarm.
+//! The rejoin test: members repeatedly rejoin by snapshot while the tree changes, and no member may report a digest
+//! mismatch.
 //!
 //! Each round pauses the learner during the transfer and writes meanwhile. That yields a very fuzzy snapshot without
 //! sustained load.
@@ -22,10 +23,11 @@ const LARGE_WRITES: usize = 32;
 const SMALL_ZNODES: usize = 100;
 /// A number of transactions that exceeds `commitLogCount`, so that a member that misses them needs a snapshot.
 const BEYOND_DIFF_WINDOW: usize = 510;
-/// Parts of the log messages that report a digest alarm.
+/// Substrings of the log messages that report a digest mismatch.
 const ALARMS: [&str; 2] = ["digest mismatch", "digests differ"];
 
-/// Runs rounds until `duration` has passed, but at least `min_rounds`, with `rest` between them. Returns their number.
+/// Runs rounds until `duration` has passed, but at least `min_rounds`, and sleeps for `rest` after each. In each round,
+/// one member rejoins by snapshot. Returns the number of rounds.
 ///
 /// # Errors
 /// Fails if a member counts or logs a digest mismatch, if two members report different digests, or if a member does not

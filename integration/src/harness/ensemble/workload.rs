@@ -21,7 +21,7 @@ use crate::harness::raw::RawConnection;
 const IO_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The requested session timeout. The servers' tick settings must allow it.
 const SESSION_TIMEOUT_MS: i32 = 8_000;
-/// Maximum number of children per znode. Clients delete the surplus, so that the tree stays small in a long run.
+/// Number of children per znode above which clients delete the surplus, so that the tree stays small in a long run.
 const MAX_CHILDREN: usize = 8;
 
 /// A set of client threads that send random requests and log their histories.

@@ -57,8 +57,9 @@ impl ZooKeeperInstall {
         ZooKeeperInstall { jvm_options: &[], ..self }
     }
 
-    /// Returns a copy that uses the jars of ZooKeeper 3.9.5, to test its client. If they are missing, prints a skip
-    /// notice and returns `None`, or fails if `MENAGERIE_REQUIRE` lists `apache-3.9`.
+    /// Returns a copy that uses the jars of ZooKeeper 3.9.5 from the directory in `MENAGERIE_ZOOKEEPER_39`, to test its
+    /// client. If that variable is unset, prints a skip notice and returns `None`, or fails if `MENAGERIE_REQUIRE`
+    /// lists `apache-3.9`.
     pub fn version_3_9(&self) -> io::Result<Option<Self>> {
         let Ok(folder) = std::env::var("MENAGERIE_ZOOKEEPER_39") else {
             let reason = "MENAGERIE_ZOOKEEPER_39 is not set to a jar directory (see integration/fetch-zookeeper-3.9)";

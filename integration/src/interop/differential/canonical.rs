@@ -40,8 +40,8 @@ impl ReplyCanonicalizer {
         self.bases.push((zxid, label.to_owned()));
     }
 
-    /// Formats a zxid as an offset. Zxids before the first base all become `earlier`, because servers need not agree on
-    /// them.
+    /// Formats a zxid as an offset from its base, such as `+2`. Zero and negative values are printed unchanged. Other
+    /// zxids before the first base all become `earlier`, because servers need not agree on them.
     pub fn zxid(&self, zxid: i64) -> String {
         if zxid <= 0 {
             return zxid.to_string();
@@ -59,7 +59,7 @@ impl ReplyCanonicalizer {
         self.sessions.entry(session).or_insert(name);
     }
 
-    /// Returns the name of a session.
+    /// Returns the name of a session: `0` for the id 0, and `unknown` for an id that `name_session` was not given.
     pub fn session(&self, session: i64) -> String {
         match self.sessions.get(&session) {
             _ if session == 0 => "0".to_owned(),
@@ -69,7 +69,7 @@ impl ReplyCanonicalizer {
     }
 
     /// Classifies `ms` as the timestamp of transaction `zxid`. It is `ok` if it never changes, follows the zxid order
-    /// and is close to the harness's clock.
+    /// and is close to the harness's clock. If `zxid` is not positive, the result only tells whether `ms` is zero.
     pub fn time(&mut self, zxid: i64, ms: i64) -> &'static str {
         if zxid <= 0 {
             return if ms == 0 { "0" } else { "set" };

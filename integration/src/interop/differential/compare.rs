@@ -50,8 +50,8 @@ pub fn play_on(script: &DifferentialScript, ports: &[u16]) -> io::Result<Vec<Tra
 /// Like [`play_on`], but for members of ensembles. Calls `between` after each step that is not pipelined, and closes
 /// all sessions at the end.
 ///
-/// Zxids are rebased after each invalid request, because some members turn it into a transaction and others reject it
-/// locally.
+/// Zxid offsets restart from zero after each invalid request, because some members turn it into a transaction and
+/// others reject it locally.
 pub fn play_on_ensembles(
     script: &DifferentialScript,
     ports: &[u16],

@@ -1,7 +1,8 @@
 //! Generates random steps from a seed, with several clients, few paths, and both valid and invalid arguments. The steps
 //! do not depend on replies, so any subsequence of them is a valid script.
 //!
-//! Any string or list in a record can be null. The generator avoids these intentional differences:
+//! Paths, data, ACLs and credentials are occasionally null. The generator avoids these intentional differences between
+//! ZooKeeper and Menagerie:
 //!
 //! - two kinds of watch by one client on one path;
 //! - `exists` when some znodes are not world-readable;
@@ -192,7 +193,7 @@ impl StepGenerator {
         };
         let flags =
             if is_sequential { 2 + i32::from(self.rng.u8(..3) == 0) } else { self.pick(&[0, 0, 0, 0, 1, 1, 4]) };
-        // Flags 5 and 6 need a TTL, for which an operation inside a multi has no field.
+        // Flags 5 and 6 are the TTL modes. Inside a multi, use them only with `createTTL`, which has a TTL field.
         let odd: &[i32] = if in_multi { &[7, -1] } else { &[5, 6, 7, -1] };
         let flags = if self.rng.u8(..40) == 0 { self.pick(odd) } else { flags };
         let (data, acl) = (self.data(), self.acl(in_multi));

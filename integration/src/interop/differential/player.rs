@@ -119,7 +119,8 @@ impl ScriptPlayer {
         }
     }
 
-    /// Waits for the ping replies, and returns all output that has not been taken yet.
+    /// Waits for the replies to the pings that `begin_collect` sent, and for the server to close connections whose
+    /// session was resumed elsewhere. Returns all output that has not been taken yet.
     pub fn finish_collect(&mut self) -> io::Result<Vec<TranscriptLine>> {
         let recorder = &mut self.recorder;
         for (name, client) in &mut self.clients {

@@ -120,7 +120,8 @@ pub enum ScriptArg {
 /// A zxid in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ZxidArg {
-    /// This many transactions after the start of the script.
+    /// This many transactions after the current base zxid. The base is the start of the script, until a step on which
+    /// the servers may differ moves it.
     After(i64),
     /// A literal zxid.
     Exactly(i64),
@@ -175,7 +176,7 @@ impl ScriptStep {
         if let StepAction::Request(request) = &self.action { Some(request.op.spec.name) } else { None }
     }
 
-    /// Returns the operations of the step's multi, or else its single operation.
+    /// Returns the operations of the step's multi, or else its single operation. Empty if the step is not a request.
     pub fn ops(&self) -> &[ScriptOp] {
         let StepAction::Request(request) = &self.action else { return &[] };
         match request.op.args.as_slice() {

@@ -27,11 +27,11 @@ pub struct InteropJournalLine {
 /// The kind of event that a journal line reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InteropJournalEvent {
-    /// The process has acquired the resource.
+    /// The process has acquired the resource, taken a queue item or registered its service instance.
     Begin,
     /// The process keeps holding the resource until it is killed, as the test requested.
     Frozen,
-    /// The process is about to release the resource.
+    /// The process is about to release the resource, acknowledge its queue item or unregister its service instance.
     End,
     /// The server has confirmed the acknowledgement of a queue item, which must not be delivered again.
     Acked,

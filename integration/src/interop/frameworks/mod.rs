@@ -47,8 +47,8 @@ impl CuratorInstall {
         "jackson-databind.jar",
     ];
 
-    /// Locates ZooKeeper and Curator's jars. If they are missing, reports the test as skipped and returns `None`, or
-    /// fails if `MENAGERIE_REQUIRE` lists `curator`.
+    /// Locates ZooKeeper and Curator's jars. If either is missing, prints a skip notice and returns `None`, or fails if
+    /// `MENAGERIE_REQUIRE` lists the missing one (`apache` or `curator`).
     pub fn find() -> io::Result<Option<Self>> {
         let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(None) };
         match Self::JARS.iter().map(|name| Path::new(JAR_DIR).join(name)).find(|jar| !jar.exists()) {

@@ -40,7 +40,7 @@ pub fn check(lines: &[InteropJournalLine]) -> Result<(usize, usize), String> {
     Ok((state.published.len(), gone))
 }
 
-/// Returns whether no live process still sees the instance of a killed process.
+/// Returns true once no live process sees the instance of a killed process, or if the journal violates an invariant.
 pub fn dead_instances_are_gone(lines: &[InteropJournalLine]) -> bool {
     let mut state = ServiceRegistryCheckState::default();
     if !lines.iter().all(|line| state.apply(line).is_ok()) {

@@ -76,8 +76,8 @@ impl MemoryAttacker {
         self.connections.first_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// Sends `request` up to `times` times on every connection, or until the server stops reading. Reads no replies.
-    /// Returns the number of megabytes sent.
+    /// Sends `request` up to `times` times on every connection. Moves on to the next connection after two seconds, or
+    /// when the server stops reading. Reads no replies. Returns the number of megabytes sent.
     pub(super) fn flood(&mut self, times: usize, request: &[u8]) -> io::Result<usize> {
         self.open_all()?;
         let mut sent = 0;

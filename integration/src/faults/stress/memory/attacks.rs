@@ -1,5 +1,5 @@
-//! The attacks of the memory scenario. When an attack returns, the attacker still holds the server resources that it
-//! obtained.
+//! The attacks of the memory scenario. Most leave their connections open in the `MemoryAttacker`, so that the server
+//! cannot free their memory until the attacker is dropped.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -155,7 +155,7 @@ fn large_acls(attacker: &mut MemoryAttacker) -> TestResult<String> {
     Ok("100 of 25000 entries".into())
 }
 
-/// Opens sessions and drops their connections without closing them, from `CONNECTIONS` threads.
+/// Repeatedly opens a session and drops its connection without closing the session, from `CONNECTIONS` threads.
 fn sessions(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let (attacker, began) = (&*attacker, Instant::now());
     let open = || {

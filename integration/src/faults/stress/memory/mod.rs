@@ -41,7 +41,8 @@ pub struct MemoryStressOptions {
 /// # Errors
 /// Fails if the ensemble is unusable.
 pub fn run(target: &StressedServerSoftware, options: &MemoryStressOptions) -> TestResult<StressReport> {
-    // The attacker connects from loopback, but stands for a remote client.
+    // By default, loopback counts as a proxy address, whose connections each have their own watch limit.
+    // `proxyAddresses=none` makes the server treat the attacker like a remote client.
     let mut ensemble = target.builder()?.set("maxClientCnxns", "60").set("proxyAddresses", "none").start()?;
     let follower = ensemble.follower()?;
     let port = ensemble.member(follower).spec().client_address().port();
