@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 
 /// The shortest interval between two trims.
 const MIN_TRIM_INTERVAL: Duration = Duration::from_secs(5);
-/// The least ratio of the pause after a trim to the trim's duration. A trim locks each arena in turn, which can delay
+/// The minimum ratio of the pause after a trim to the trim's duration. A trim locks each arena in turn, which can delay
 /// requests, and takes longer if the heap is fragmented.
 const MIN_PAUSE_RATIO: u32 = 200;
-/// The free space at the end of an arena that is kept, and the size from which an allocation gets its own mapping. It
-/// exceeds the default `jute.maxbuffer`, so a large request needs no system call for its buffer.
+/// The value of both `mallopt` thresholds: the free space at the end of an arena above which `free` shrinks the arena,
+/// and the size from which an allocation gets its own mapping. It exceeds the default `jute.maxbuffer`, so a large
+/// request needs no system call for its buffer.
 const THRESHOLD_BYTES: c_int = 4 << 20;
 
 // The parameters of `mallopt`, from glibc's `malloc.h`.

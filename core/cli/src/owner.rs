@@ -25,7 +25,8 @@ pub(crate) struct SwitchUserError {
 }
 
 impl DirectoryOwner {
-    /// Returns the owner of `dir`, or of its nearest ancestor if `dir` does not exist. Returns `None` for root.
+    /// Returns the owner of `dir`, or of its nearest existing ancestor if `dir` does not exist. Returns `None` if the
+    /// owner is root or cannot be determined.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         let absolute = std::path::absolute(dir).ok()?;
         let (dir, metadata) = absolute.ancestors().find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
@@ -34,7 +35,8 @@ impl DirectoryOwner {
 }
 
 /// Permanently switches the calling thread to `owner`, if there is one and the thread runs as root. Other running
-/// threads are not affected, so the caller must write the files on this thread.
+/// threads are not affected, so the caller must write the files on this thread. The switch fails on systems other than
+/// Linux.
 pub(crate) fn switch_to(owner: Option<DirectoryOwner>) -> Result<(), SwitchUserError> {
     let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
     match set_thread_user(owner.uid, owner.gid) {

@@ -182,7 +182,7 @@ async fn serve(is_development: bool, config: ServerConfig) -> u8 {
     let outcome = tokio::select! {
         outcome = server::run(config, || notify(NotifyState::Ready), shutdown) => outcome,
         () = second.wait_for_count(2, SIGNAL_DEBOUNCE) => {
-            // Exiting now is safe: every acknowledged write is already on disk.
+            // Exiting now is as safe as a crash: acknowledged writes are already in the transaction log.
             error!("second signal received; exiting without a clean shutdown");
             return EXIT_UNEXPECTED;
         }

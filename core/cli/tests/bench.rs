@@ -285,7 +285,7 @@ async fn an_interrupt_ends_the_measurement_and_reports() {
     let args = "create --connections 1 --depth 1 --seconds 3600 --warmup 0 --json";
     let running = BenchProcess::start(&server.connect_string(), args);
     wait_for_bench_znodes(&client).await;
-    // The connection's parent znode exists. The interrupt must end the run whether or not the measurement has started.
+    // The benchmark may still be preparing. The interrupt must end the run whether or not the measurement has started.
     let output = running.stop().await;
     if output.status.code() != Some(130) {
         assert!(output.status.success(), "{output:?}");

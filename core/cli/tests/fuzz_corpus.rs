@@ -172,8 +172,8 @@ fn mutate(inputs: &[(PathBuf, Vec<u8>)], rng: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
-/// A SASL `DIGEST-MD5` response as ZooKeeper 3.8.0 sends it. This and the next three constants seed the `logins`
-/// target.
+/// A SASL `DIGEST-MD5` response as ZooKeeper 3.8.0 sends it. A seed of the `logins` fuzz target, like `CHALLENGE`,
+/// `JAAS` and `LOGIN_PACKET`.
 const SASL_RESPONSE: &str = concat!(
     r#"charset=utf-8,username="bob",realm="zk-sasl-md5",nonce="nonce",nc=00000001,cnonce="D3Zj","#,
     r#"digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,"#,

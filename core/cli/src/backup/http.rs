@@ -111,7 +111,8 @@ where
 {
     let opened = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = opened.map_err(io::Error::other)?;
-    // The connection task ends with the response and the sender. Connection errors surface through the response.
+    // The connection task ends once the response has been read or dropped and the sender is dropped. Connection errors
+    // surface through the response.
     tokio::spawn(connection);
     Ok((sender.send_request(request).await.map_err(io::Error::other)?, sender))
 }

@@ -19,13 +19,14 @@ use crate::signals::SignalReceiver;
 pub use download::BackupOptions;
 pub use restore::RestoreCommandOptions;
 
-/// Entry size limit when verifying a backup without a `zoo.cfg`. The server's `jute.maxbuffer` is unknown, so this
-/// exceeds any practical value.
+/// The entry size limit, in bytes, for verifying a backup without a `zoo.cfg`. The server's `jute.maxbuffer` is
+/// unknown, so this exceeds any practical value.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 
 /// Runs `menagerie backup` and returns its exit code. A signal, or dropping the future, leaves no partial file behind.
 pub async fn run_backup(options: BackupOptions) -> u8 {
-    // Without handlers, a signal ends the process, which is still safe for the target file.
+    // If the handlers cannot be installed, a signal ends the process. That may leave the temporary file behind, but
+    // never a partial target file.
     let mut signals = SignalReceiver::install().unwrap_or_default();
     report(tokio::select! {
         outcome = download::run(&options) => outcome,

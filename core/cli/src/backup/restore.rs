@@ -51,7 +51,7 @@ pub(super) fn run(
     let original_summary = describe(&backup);
     backup.start_new_history(storage::RestoreOptions { without_ephemerals, epochs_ahead })?;
 
-    // The backup has been read by now, so the owner needs no access to it.
+    // Switch users only after the backup file has been read, because the directory's owner may have no access to it.
     owner::switch_to(DirectoryOwner::of(&config.data_dir).or_else(|| DirectoryOwner::of(&config.data_log_dir)))?;
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     let dirs = if snap_dir == log_dir { vec![&snap_dir] } else { vec![&snap_dir, &log_dir] };
@@ -73,7 +73,7 @@ pub(super) fn run(
     if !options.ignore_running_members {
         ensure_members_stopped(&config)?;
     }
-    // The directory has no history that anyone relies on, so it is purged by default, like a new server's.
+    // Enable automatic purging by default, as for a new server: the directory has no old files that anyone relies on.
     storage::write_autopurge_marker(&RealDisk, &config.data_dir)?;
     storage::commit_restore(&RealDisk, &snap_dir, &backup)?;
     storage::finish_restore(&RealDisk, &snap_dir, &log_dir)?;

@@ -24,7 +24,7 @@ use super::http::{self, AdminHttpClientOptions, OpenConnection};
 use super::{RestoredStateOptions, describe, read_backup};
 use crate::signals::SignalReceiver;
 
-/// Timeout for requests that transfer no data.
+/// Timeout for the restore steps that do not upload the backup: `status`, `commit` and `abort`.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval between checks of whether a restarted member serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -101,7 +101,8 @@ impl OnlineRestoreOptions {
         check_members(&statuses, self.allow_missing_members).map_err(BackupCommandError::WrongServers)?;
         let mut backup = read_backup(file, allow_fuzzy).await?;
         let before = describe(&backup);
-        // Count from the servers' epoch if it is higher than the backup's, so that a restore can be repeated.
+        // Count `epochs_ahead` from the servers' highest epoch if that exceeds the backup's, so that restoring the same
+        // file again does not reuse zxids.
         let epoch = statuses.iter().map(|status| status.epoch).max().unwrap_or(0);
         let epochs_ahead = epochs_ahead.saturating_add(epoch.saturating_sub(backup.tree.last_zxid().epoch()));
         backup.start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })?;
@@ -122,7 +123,8 @@ impl OnlineRestoreOptions {
         Ok((zxid, lines.join("\n")))
     }
 
-    /// Commits the staged backup on every server. A server restarts when its connection is dropped.
+    /// Commits the staged backup on every server. Each server halts until its HTTP connection is closed and then
+    /// restarts, so the connections stay open until the last commit has been attempted.
     async fn commit(&self, zxid: Zxid) -> Result<(), BackupCommandError> {
         let (step, mut halted, mut failure) = (format!("commit&zxid={}", zxid.0), Vec::new(), None);
         // Continue after a failure: the restore cannot be undone, and the other members may still form a quorum.
@@ -178,7 +180,8 @@ impl OnlineRestoreOptions {
     }
 }
 
-/// Checks that the servers are one standalone server, or the members of one ensemble. Returns the reason if not.
+/// Checks that the servers are one standalone server, or distinct members of one ensemble. They must be all of its
+/// members, or with `allow_missing` at least a quorum. Returns the reason if not.
 fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Result<(), String> {
     if let [RestoreStatusResponse { members: None, .. }] = statuses {
         return Ok(());

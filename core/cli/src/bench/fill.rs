@@ -52,8 +52,8 @@ pub(super) async fn run(
 
 /// Creates znodes on all clients until the target is reached, a request fails, or Ctrl-C is pressed.
 ///
-/// Waits for outstanding requests before returning, so that no create races with the cleanup. A second Ctrl-C skips
-/// that wait.
+/// Waits for the workers to finish their claimed znodes, so that their creates do not race with the cleanup. A second
+/// Ctrl-C skips that wait, and a worker whose request failed does not wait for its other requests.
 async fn create_znodes(
     options: &BenchOptions,
     bench_root: &Arc<BenchRoot>,

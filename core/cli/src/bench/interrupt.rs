@@ -17,7 +17,8 @@ impl InterruptCounter {
         Self(SignalReceiver::install().unwrap_or_default())
     }
 
-    /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` is being polled.
+    /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` or
+    /// `run_until_interrupted` is being polled.
     pub fn is_interrupted(&self) -> bool {
         self.0.count() > 0
     }

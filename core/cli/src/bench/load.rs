@@ -146,8 +146,8 @@ struct ConnectionLoadStats {
     late: u64,
 }
 
-/// Requests in flight, each with the time from which its latency is measured. Replies arrive in request order, so the
-/// front is always answered next.
+/// Requests in flight, each with the time from which its latency is measured. Replies arrive in request order, so only
+/// the front needs to be awaited.
 type InFlightRequests = VecDeque<(Instant, PendingBenchRequest)>;
 
 impl ClientLoadWorker {
@@ -192,7 +192,8 @@ impl ClientLoadWorker {
         ConnectionLoadStats { directory: self.requests.directory, created: self.requests.created, ..stats }
     }
 
-    /// Waits for the requests in flight, so that no create races with the cleanup, and closes the session.
+    /// Waits up to `DRAIN_TIMEOUT` for the requests in flight, so that no create races with the cleanup, and closes the
+    /// session. A second interrupt ends the wait.
     ///
     /// In an open loop, requests that were due but answered late or never sent still count towards the latencies,
     /// because callers of an overloaded server would see that delay.

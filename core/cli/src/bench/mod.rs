@@ -39,13 +39,13 @@ pub mod exit_code {
     pub const ERRORS: u8 = 1;
     /// The command line is invalid, or a local operation such as spawning a thread failed.
     pub const USAGE: u8 = 2;
-    /// The server could not be reached, or the benchmark's znodes could not be created.
+    /// The server could not be reached, or a request that prepares the benchmark failed.
     pub const NO_SERVER: u8 = 3;
     /// Interrupted before anything was measured. Shells use the same code for a process killed by SIGINT.
     pub const INTERRUPTED: u8 = 130;
 }
 
-/// Delay before reading the server's memory use, to let it settle.
+/// Delay between creating the last znode or session and reading the server's memory use, to let the value settle.
 const MEMORY_SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Cleanup is abandoned after this long without progress, on the assumption that the server is down.
@@ -124,7 +124,7 @@ impl BenchError {
     }
 }
 
-/// Validates the options, runs the benchmark and cleans up.
+/// Validates the options, runs the benchmark, and deletes its znodes unless `skip_cleanup` is set.
 pub async fn measure(options: &BenchOptions, interrupt: &mut InterruptCounter) -> Result<BenchReport, BenchError> {
     options.check()?;
     let server = options.server_processes()?;
@@ -192,7 +192,7 @@ async fn clean_up(client: &Client, bench_root: &BenchRoot, interrupt: &mut Inter
     }
 }
 
-/// Completes once no delete has been issued for `CLEANUP_STALL_TIMEOUT`.
+/// Completes once no delete was issued between two checks, which are `CLEANUP_STALL_TIMEOUT` apart.
 async fn stalled(bench_root: &BenchRoot) {
     let mut before = None;
     while before != Some(bench_root.removed()) {
@@ -203,7 +203,8 @@ async fn stalled(bench_root: &BenchRoot) {
 
 async fn connect(options: &BenchOptions) -> Result<Client, BenchError> {
     let builder = Client::builder().hosts(&options.connect).session_timeout(options::SESSION_TIMEOUT);
-    // An expiry must fail the run, and one session thread would limit the load that many clients can generate.
+    // `single_session` keeps an expired session from being replaced unnoticed. The clients run on the caller's runtime,
+    // because one shared session thread would limit the load that they can generate.
     let builder = builder.single_session().dedicated_thread(false);
     let builder = builder.tls_from(options.client_configuration.as_deref());
     let builder = builder.map_err(|error| BenchError::Usage(error.to_string()))?;

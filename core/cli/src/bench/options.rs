@@ -206,7 +206,8 @@ impl BenchOptions {
         }
     }
 
-    /// Returns whether the workload pipelines requests, so that `--depth` applies.
+    /// Returns whether the run pipelines requests, so that `--depth` applies. False for `lock`, `watch` and
+    /// `--sessions`.
     pub(super) fn has_depth(&self) -> bool {
         self.sessions.is_none() && !matches!(self.workload, Some(BenchWorkload::Lock | BenchWorkload::Watch))
     }
@@ -249,7 +250,8 @@ impl BenchOptions {
         Ok(())
     }
 
-    /// Returns the processes named by `--server-pid`. Fails if one of them does not exist.
+    /// Returns the processes named by `--server-pid`, or `None` if there are none. Fails if the `/proc` entry of one of
+    /// them cannot be read.
     pub(super) fn server_processes(&self) -> Result<Option<MonitoredProcesses>, BenchError> {
         for pid in &self.server_pid {
             MonitoredProcesses::new(vec![*pid])

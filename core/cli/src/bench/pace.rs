@@ -94,7 +94,7 @@ pub(super) enum RequestPacing {
 }
 
 impl RequestPacing {
-    /// If the next request is due, consumes it and returns its due time.
+    /// If the next request is due, consumes it and returns its due time. In a closed loop, a request is always due now.
     pub(super) fn take_due(&mut self) -> Option<Instant> {
         let now = Instant::now();
         match self {

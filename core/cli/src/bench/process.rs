@@ -41,7 +41,7 @@ impl MonitoredProcesses {
         Self::new(vec![std::process::id()])
     }
 
-    /// Returns the lowest open-file limit among the processes, or `None` if it is unknown or unlimited.
+    /// Returns the lowest open-file limit among the processes, or `None` if every limit is unknown or unlimited.
     pub(super) fn open_files_limit(&self) -> Option<u64> {
         let limits = self.pids.iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/limits")).ok());
         limits.filter_map(|limits| parse_limit(&limits)).min()

@@ -73,7 +73,7 @@ impl RawSession {
         self.replies.drain(..)
     }
 
-    /// Sends `closeSession` and waits for all outstanding replies.
+    /// Sends `closeSession` and waits until all outstanding requests are answered or the connection fails.
     pub(super) async fn close(mut self) {
         let header = RequestHeader { xid: self.next_xid(Instant::now()), op: OpCode::CloseSession.code() };
         frame::put(&mut self.out, |out| header.encode(out));

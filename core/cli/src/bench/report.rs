@@ -23,7 +23,7 @@ pub struct BenchReport {
     /// Number of operations that succeeded during the measurement window.
     pub(super) operations: u64,
     latencies: Histogram<u64>,
-    /// Number of failed requests, by error name.
+    /// Number of failed requests by error name, including failures during the warm-up and after the measurement.
     pub errors: BTreeMap<String, u64>,
     server: Option<ServerResourceUsage>,
     /// The target rate and backlog. Set only for an open loop.
@@ -31,7 +31,7 @@ pub struct BenchReport {
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
     /// of running a workload.
     pub(super) memory_baseline: Option<MemoryBaseline>,
-    /// Longest interval in which no operation succeeded. Set only for workloads that send requests continuously.
+    /// Longest interval in which no operation succeeded. `None` for `watch`, `--znodes` and `--sessions`.
     pub longest_pause: Option<Duration>,
 }
 
@@ -144,7 +144,8 @@ impl BenchReport {
         each
     }
 
-    /// Returns the growth of the server's RSS per created znode or session, in bytes.
+    /// Returns the growth of the server's RSS per created znode or session, in bytes. `None` for a workload, or if the
+    /// server's memory use is unknown.
     fn bytes_per_item(&self) -> Option<f64> {
         let grown = self.server.as_ref()?.rss_kib.saturating_sub(self.memory_baseline?.rss_before_kib()?);
         Some(grown as f64 * 1024.0 / self.operations.max(1) as f64)
@@ -155,7 +156,8 @@ impl BenchReport {
         [("p50", at(0.5)), ("p99", at(0.99)), ("p99.9", at(0.999)), ("max", self.latencies.max() as f64 / 1e6)]
     }
 
-    /// Returns the metrics by which runs are compared, omitting any that were not measured. Names include the unit.
+    /// Returns the metrics by which runs are compared, omitting any that are zero or were not measured. Names include
+    /// the unit.
     pub fn metrics(&self) -> Vec<(&'static str, f64)> {
         let latency = |name, quantile| {
             let nanos = (!self.latencies.is_empty()).then(|| self.latencies.value_at_quantile(quantile));
@@ -172,7 +174,7 @@ impl BenchReport {
             ("ops_per_server_cpu_second", self.ops_per_cpu_second()),
             (bytes_per_item, self.bytes_per_item()),
         ];
-        // Drop zero values, for which no ratio can be computed.
+        // Drop zero values, because runs are compared by the ratio of their metrics.
         metrics.into_iter().filter_map(|(name, value)| Some((name, value.filter(|value| *value > 0.0)?))).collect()
     }
 

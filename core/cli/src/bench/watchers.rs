@@ -119,7 +119,7 @@ struct FanOutTracker {
 
 struct FanOutState {
     watchers: usize,
-    /// Sequence number of the current change.
+    /// Sequence number of the latest `setData` on the watched znode, starting at 1.
     change: u64,
     changed_at: Instant,
     /// Number of watchers that have not yet received the event for the current change.

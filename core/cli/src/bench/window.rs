@@ -19,8 +19,8 @@ const PAUSE_SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 /// The connections' handle to the measurement window.
 #[derive(Clone)]
 pub(super) struct MeasurementWindow {
-    /// True while replies count towards the results. Toggled right next to the samples of the server's CPU time, so
-    /// that both cover the same period.
+    /// True while replies count towards the results. It is set and cleared at the same time as the server's CPU time is
+    /// sampled, so that the operation count and the CPU time cover the same period.
     is_open: Arc<AtomicBool>,
     is_over: watch::Receiver<bool>,
 }
@@ -123,7 +123,7 @@ async fn report_progress(until: Instant, ops: &AtomicU64) {
     }
 }
 
-/// Samples the server's resource use. Returns `None` if the server has exited; the report's error counts show that.
+/// Samples the server's resource use. Returns `None` without `--server-pid`, or if a server process has exited.
 fn usage(server: Option<&MonitoredProcesses>) -> Option<ResourceUsage> {
     server.and_then(|server| server.usage().ok())
 }

@@ -8,7 +8,7 @@ use menagerie_core::server::config::{ConfigError, ConfigWarning};
 use super::settings::ZooCfgBuilder;
 use super::variables::{EnvVariables, contradiction, warning};
 
-/// Variables, without the prefix `ZOOKEEPER_`, and their keys.
+/// Confluent's variables, without the prefix `ZOOKEEPER_`, each with the `zoo.cfg` key that it sets.
 const VALUES: &[(&str, &str)] = &[
     ("CLIENT_PORT", "clientPort"),
     ("CLIENT_PORT_ADDRESS", "clientPortAddress"),
@@ -74,7 +74,8 @@ const LISTS: [(&str, &str); 3] = [("SERVERS", "server"), ("GROUPS", "group"), ("
 /// The directory below which Confluent's image has its two volumes.
 const VOLUMES: &str = "/var/lib/zookeeper";
 
-/// Consumes Confluent's variables. If there are any, also applies the defaults of that image.
+/// Consumes Confluent's variables that map to `zoo.cfg` keys. If there are any, also applies the defaults of that
+/// image. Fails if both `ZOO_SERVERS` and `ZOOKEEPER_SERVERS` are set.
 pub(super) fn read(variables: &mut EnvVariables, settings: &mut ZooCfgBuilder) -> Result<(), ConfigError> {
     if variables.contains("ZOOKEEPER_SERVERS") && settings.member_count() > 0 {
         return Err(contradiction("ZOO_SERVERS and ZOOKEEPER_SERVERS are both set: set only one".to_owned()));

@@ -36,14 +36,16 @@ pub fn configure() -> Result<ServerConfig, ConfigError> {
     configure_with(EnvVariables::from_env())
 }
 
-/// Returns `SERVER_JVMFLAGS` followed by `JVMFLAGS`. In the image, `KAFKA_OPTS` and `EXTRA_ARGS` precede them.
+/// Returns the JVM flags from the environment: `SERVER_JVMFLAGS` followed by `JVMFLAGS`. If `ZOO_CONF_DIR` is set, as
+/// in the container image, `KAFKA_OPTS` and `EXTRA_ARGS` precede them.
 pub fn jvm_flags() -> String {
     let is_image = std::env::var_os(CONF_DIR).is_some();
     let names = KAFKA_FLAG_VARIABLES.into_iter().filter(|_| is_image).chain(FLAG_VARIABLES);
     names.map(|name| std::env::var(name).unwrap_or_default()).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the log filter that corresponds to `ZOO_LOG_LEVEL`.
+/// Returns the log filter that corresponds to `ZOO_LOG_LEVEL` or `ZOOKEEPER_LOG4J_ROOT_LOGLEVEL`. The default is
+/// `info`.
 pub fn log_level() -> &'static str {
     // An invalid value is reported by `configure`.
     EnvVariables::from_env().log_level().unwrap_or("info")
@@ -63,7 +65,8 @@ fn configure_with(mut variables: EnvVariables) -> Result<ServerConfig, ConfigErr
     }
     let flags = flags.join(" ");
     if flags.contains("-Djava.security.auth.login.config=") {
-        // In Confluent's image, this switch only makes its own scripts use that file.
+        // In Confluent's image, `ZOOKEEPER_SASL_ENABLED` only makes the image's own scripts use the JAAS file. Consume
+        // the variable, so that it is not rejected as an ignored security setting.
         variables.take(&["ZOOKEEPER_SASL_ENABLED"])?;
     }
     let id = variables.server_id()?;

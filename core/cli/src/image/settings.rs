@@ -38,8 +38,8 @@ pub(super) const BOOLEANS: &[(&str, &[&str])] = &[
     ("admin.enableServer", &["ZOO_ADMINSERVER_ENABLED", "ZOO_ENABLE_ADMIN_SERVER"]),
 ];
 
-/// The official image's defaults, plus unlimited retries for binding the election port, because a container may start
-/// before its host name resolves.
+/// The official image's defaults for `zoo.cfg`, plus an admin server on all interfaces, and unlimited retries for
+/// binding the election port, because a container may start before its host name resolves.
 const DEFAULTS: [(&str, &str); 7] = [
     ("dataDir", "/data"),
     ("dataLogDir", "/datalog"),
@@ -50,8 +50,8 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("electionPortBindRetry", "0"),
 ];
 
-/// The volume path of Bitnami's image. If it exists it becomes the default data location, so that a user switching from
-/// that image does not start with an empty tree.
+/// The volume path of Bitnami's image. If it exists, its `data` subdirectory becomes the default data directory, so
+/// that a user switching from that image does not start with an empty tree.
 const BITNAMI_VOLUME: &str = "/bitnami/zookeeper";
 
 /// Prefixes of the keys that configure encryption or authentication.
@@ -66,7 +66,7 @@ pub(super) struct ZooCfgBuilder {
 }
 
 impl ZooCfgBuilder {
-    /// Consumes the variables that map to single keys.
+    /// Creates the settings by consuming the `ZOO_*` variables for single keys, the member list, TLS and Prometheus.
     pub(super) fn read(variables: &mut EnvVariables) -> Result<Self, ConfigError> {
         let mut settings = ZooCfgBuilder::default();
         for (key, names) in VALUES {
@@ -85,8 +85,8 @@ impl ZooCfgBuilder {
         Ok(settings)
     }
 
-    /// Consumes the `ZOO_CFG_*` variables, which override all others, and then applies the defaults. A default is not
-    /// applied to a key that the JVM `flags` set.
+    /// Consumes the `ZOO_CFG_*` variables, which override the keys set so far, and then applies the defaults. An entry
+    /// of `DEFAULTS` is skipped if the JVM `flags` set its key.
     pub(super) fn finish(&mut self, variables: &mut EnvVariables, flags: &str) -> Result<(), ConfigError> {
         self.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
         for name in variables.names_with_prefix("ZOO_CFG_") {
@@ -101,7 +101,8 @@ impl ZooCfgBuilder {
         self.listed_servers().count()
     }
 
-    /// Returns the first security key that has another value, or none, in the entries of an `existing` file.
+    /// Returns the first encryption or authentication key of these settings that the `existing` entries of a `zoo.cfg`
+    /// lack or set to a different value.
     pub(super) fn unapplied_security_key(&self, existing: &[PropertyEntry]) -> Option<&str> {
         self.values.iter().find_map(|(key, value)| {
             let is_applied = existing.iter().rfind(|it| it.key == *key).is_some_and(|it| it.value == value.trim());

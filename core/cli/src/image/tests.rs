@@ -7,7 +7,8 @@ use tempfile::{TempDir, tempdir};
 
 use super::*;
 
-/// Builds a configuration in `home` from `variables`, which are `NAME=value` pairs separated by `|`.
+/// Builds a configuration in `home` from `variables`, which are `NAME=value` pairs separated by `|`. A `~` stands for
+/// `home`.
 fn configured(home: &TempDir, variables: &str) -> Result<ServerConfig, ConfigError> {
     let all = format!("ZOO_CONF_DIR=~/conf|ZOO_DATA_DIR=~/data|{variables}");
     let all = all.replace('~', home.path().to_str().unwrap());
@@ -140,14 +141,15 @@ fn confluent_variables_give_an_ensemble_that_requires_a_login() {
     assert!(secure.client_address.is_none() && secure.tls.members.key_store.is_some());
 }
 
-/// Regression test: the variable was ignored, so a health check that sends `ruok` never passed.
+/// Regression test: `ZOOKEEPER_4LW_COMMANDS_WHITELIST` was ignored, so a health check that sends `ruok` never passed.
 #[test]
 fn confluent_variable_sets_the_four_letter_whitelist() {
     let words = |variables| fresh(variables).four_letter_words;
     assert_eq!(words("ZOOKEEPER_4LW_COMMANDS_WHITELIST=ruok"), words("ZOO_4LW_COMMANDS_WHITELIST=ruok"));
 }
 
-/// Regression test: the flag only caused a warning, and the variable stopped the server.
+/// Regression test: `requireClientAuthScheme` only caused a warning as a JVM flag, and stopped the server from starting
+/// as an environment variable.
 #[test]
 fn require_client_auth_scheme_enforces_a_login() {
     for demand in [" -Dzookeeper.requireClientAuthScheme=sasl", "|ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl"] {

@@ -104,7 +104,7 @@ impl EnvVariables {
         rests.map(|rest| rest.trim_end_matches("_FILE").to_owned()).collect()
     }
 
-    /// Returns a warning for each `ZOO_*` and `ZOOKEEPER_*` variable that was not consumed.
+    /// Returns a warning for each `ZOO_*` and `ZOOKEEPER_*` variable that was not consumed and is not in `IGNORED`.
     ///
     /// # Errors
     /// Fails if such a variable looks like a member list or a security setting.

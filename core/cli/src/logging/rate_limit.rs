@@ -16,7 +16,7 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 const PERIOD: Duration = Duration::from_mins(1);
-/// Number of occurrences per period that are all written.
+/// Number of times per `PERIOD` that one log statement is written before the rate limit applies.
 const BURST: u64 = 31;
 const NOTICE: &str = "the previous message repeats; most repetitions are not logged";
 
@@ -74,8 +74,8 @@ where
     }
 }
 
-/// Returns whether a log statement reports on a connection, or belongs to the code that accepts connections. Debug
-/// output is never limited.
+/// Returns whether a log statement is rate limited: its level is `WARN` or `INFO`, and it has a `remote` or `conn`
+/// field or belongs to the code that accepts connections.
 fn is_caused_by_peer(metadata: &Metadata<'_>) -> bool {
     const PORTS: [&str; 2] = ["menagerie_core::server::quorum", "menagerie_core::server::frontend"];
     matches!(*metadata.level(), Level::WARN | Level::INFO)

@@ -6,7 +6,8 @@ use crate::text::escape;
 
 /// The number of spaces between columns.
 const GAP: usize = 2;
-/// The width to which a text column can be cut. It fits a session id, and most IPv4 addresses with a port.
+/// The minimum width to which a column is cut, in terminal cells. It fits a session id, and an IPv4 address with a
+/// port.
 const MIN_TEXT_WIDTH: usize = 21;
 
 /// A column of a [`TextTable`].

@@ -15,10 +15,11 @@ pub(crate) use options::{EnsembleOptions, TargetServerOptions};
 pub(crate) use poller::EnsemblePoller;
 pub(crate) use srvr::SrvrSummary;
 
-/// The roles of members that are not serving: one that did not answer, one without a leader, and one whose client
-/// address is not known.
+/// The role of a member that gave no valid answer to `srvr`.
 pub(crate) const DOWN: &str = "down";
+/// The role of a member that is running but not serving, because it has no leader or its data is damaged.
 pub(crate) const LOOKING: &str = "looking";
+/// The role of a member that was not queried, because its client address is not known.
 pub(crate) const UNKNOWN: &str = "unknown";
 
 /// The latest state of one member. A field is `None` if the member did not supply it.
@@ -31,7 +32,7 @@ pub(crate) struct MemberStatus {
     /// The reason why the member is not serving, or sent no report.
     pub(crate) problem: Option<String>,
     pub(crate) version: Option<String>,
-    /// In hexadecimal, because many JSON parsers round 64-bit numbers.
+    /// The member's last zxid. In hexadecimal, because many JSON parsers round 64-bit numbers.
     pub(crate) zxid: Option<String>,
     pub(crate) znodes: Option<u64>,
     pub(crate) connections: Option<u64>,
@@ -68,7 +69,7 @@ impl MemberStatus {
         ![DOWN, LOOKING, UNKNOWN].contains(&self.role.as_str())
     }
 
-    /// Returns the address, or else the server id.
+    /// Returns a name for messages: the member's client address, or else `member <id>`.
     pub(crate) fn name(&self) -> String {
         self.address.clone().unwrap_or_else(|| format!("member {}", self.id.unwrap_or_default()))
     }

@@ -1,6 +1,7 @@
 //! Discovers the members of an ensemble, keeps a session with each, and queries them concurrently.
 //!
-//! A member's report needs a session, and a session needs a quorum. `srvr` needs neither, so it is the fallback.
+//! Fetching a member's load report needs a session, and opening a session needs a quorum. `srvr` needs neither, so it
+//! is the fallback.
 
 use std::io;
 use std::pin::pin;
@@ -18,10 +19,10 @@ use crate::text::hex;
 
 /// How long a connected member has to send its report before `srvr` is tried as well.
 const FALLBACK_DELAY: Duration = Duration::from_millis(250);
-/// The interval at which a member adds a point to its history.
+/// The interval at which a member adds a point to its load history, and therefore at which the history is fetched.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of members that are queried, however many a server lists.
+/// The maximum number of members taken from the list that a server gives. Servers that the user named are not limited.
 const MAX_MEMBERS: usize = 64;
 
 /// Queries the servers that the user named, and the other members that they list.
@@ -32,7 +33,7 @@ pub(crate) struct EnsemblePoller {
     endpoints: Vec<PolledServer>,
     /// The latest list of members that a server gave.
     membership: Vec<MemberAddress>,
-    /// When the reports must include the history again. `None` if no history is wanted.
+    /// The time at which the members' load history is fetched next. `None` if no history is wanted.
     history_due: Option<Instant>,
 }
 
@@ -47,7 +48,7 @@ struct PolledServer {
     status: Option<MemberStatus>,
 }
 
-/// The information that a session gives about its server.
+/// A server's answer over a session: Menagerie's load report, or for ZooKeeper only its id and the member list.
 enum MemberPollResponse {
     Menagerie(Box<MemberReport>),
     ZooKeeper { id: Option<i64>, members: Vec<MemberAddress> },
@@ -75,7 +76,7 @@ impl EnsemblePoller {
         self.membership = membership;
     }
 
-    /// Makes the reports include each member's history.
+    /// Makes the reports include each member's load history, which `menagerie top` draws as graphs.
     pub(crate) fn include_history(&mut self) {
         self.history_due = Some(Instant::now());
     }
@@ -132,7 +133,8 @@ impl EnsemblePoller {
         }
     }
 
-    /// Drops the endpoints of members that left or moved, and appends new ones. Returns the index of the first new one.
+    /// Drops the discovered endpoints of members that left or moved, and appends an endpoint for each new member.
+    /// Returns the index of the first new endpoint.
     fn apply_membership(&mut self) -> usize {
         let listed = self.membership.iter().filter_map(|member| {
             Some((member.id, if self.uses_tls { &member.secure_client } else { &member.client }.as_ref()?))
@@ -160,7 +162,8 @@ impl EnsemblePoller {
                 members.push(MemberStatus { id: endpoint.id, ..status.clone() });
             }
         }
-        // A server of unknown id may be any of the members that have no address.
+        // Add a row for each listed member that was not queried. Skip this if a queried server's id is unknown, because
+        // that server may be such a member.
         if members.iter().all(|member| member.id.is_some()) {
             for id in self.membership.iter().map(|member| Some(member.id)) {
                 if members.iter().all(|member| member.id != id) {
@@ -212,7 +215,7 @@ async fn query(
             other => (other, srvr.await),
         },
         summary = &mut srvr => match summary.as_ref().ok().cloned().map(SrvrSummary::check_writable) {
-            // Opening a session is a write, so do not wait for one.
+            // The server refuses writes, and opening a session is a write, so do not wait for a session.
             Some(Err(reason)) if !is_connected => (Err(reason), summary),
             Some(_) => (session.await, summary),
             None => (Err(String::new()), summary),

@@ -38,7 +38,8 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
 }
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose
-/// transactions, and, when migrating to Menagerie, the same ACL blockers as [`find`].
+/// transactions. Otherwise, when migrating to Menagerie, returns a blocker for each ACL scheme that is in use but would
+/// be unavailable, as [`find`] does.
 pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
         Ok(tree) if goal == ServerImplementation::Menagerie => schemes(config, &tree),

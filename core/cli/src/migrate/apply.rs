@@ -76,8 +76,8 @@ pub(super) async fn apply(
     }
 }
 
-/// Returns the next step for this host, or `None` if all members on this host have been replaced. Unless `any_order` is
-/// set, fails if a member on another host must go first.
+/// Returns the next step for this host, or `None` if the plan has no step for a member on this host. Unless `any_order`
+/// is set, fails if a member on another host must go first.
 fn next_local_step(plan: &MigrationPlan, any_order: bool) -> Result<Option<&MigrationStep>, MigrationError> {
     let Some(own) = plan.steps.iter().find(|step| step.config.is_some()) else { return Ok(None) };
     match plan.steps.first() {
@@ -221,8 +221,8 @@ impl MigrationStepRunner<'_> {
         if info.zxid < target {
             return Err(format!("it is at zxid {} and has not caught up to {target}", info.zxid));
         }
-        // The mismatch count must be equal in two consecutive checks. A member that does not report it counts as 0, and
-        // is still checked twice.
+        // The digest mismatch count must be equal in two consecutive checks, because a rising count means that the tree
+        // has diverged. A member that does not report the count is treated as reporting 0.
         let mismatches = info.digest_mismatches().unwrap_or(0);
         if catch_up.mismatches.replace(mismatches) != Some(mismatches) {
             return Err(

@@ -87,6 +87,7 @@ fn standalone_addresses(local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> Ve
 }
 
 /// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
+/// Returns `None` if the server has neither.
 fn local_client_address(local: &LocalMemberInfo, tls: bool) -> Option<SocketAddr> {
     let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
     if tls { secure.or(plain) } else { plain.or(secure) }
@@ -103,7 +104,7 @@ fn connectable_address(address: SocketAddr) -> HostPort {
 /// its host with another member.
 fn addresses(ensemble: &EnsembleConfig, local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> BTreeMap<i64, HostPort> {
     let own = local.values().find_map(|local| local_client_address(local, tls));
-    // The member list contains only plaintext ports, so it is of no use when querying a secure port.
+    // Only the plaintext ports in the member list are read, so the list is of no use when querying a secure port.
     let is_listed = local.values().all(|local| local_client_address(local, tls) == local.config.client_address);
     let port = own.map_or(DEFAULT_CLIENT_PORT, |address| address.port());
     let of_member = |(id, member): (&i64, &ensemble::ConfiguredMember)| {

@@ -21,11 +21,11 @@ pub(super) struct MigrationFinding {
 /// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
 const MAX_OUTSTANDING: u64 = 100;
 
-/// Number of transactions by which a member may lag behind the leader. Some lag is expected, because the two are
-/// queried at different times.
+/// Number of transactions by which a member may lag behind the leader before that blocks the migration. Some lag is
+/// expected, because the two are queried at different times.
 const MAX_LAG: i64 = 10_000;
 
-/// Disk space for two preallocated log files, in bytes.
+/// Disk space for two log files of the default `preAllocSize`, in bytes.
 const LOG_SPACE_BYTES: u64 = 2 * (64 << 20);
 
 /// The description of the blocker for a standalone server.

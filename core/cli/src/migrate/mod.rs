@@ -52,7 +52,7 @@ pub mod exit_code {
     pub const BLOCKED: u8 = 1;
     /// The command line is invalid.
     pub const USAGE: u8 = 2;
-    /// No member responded.
+    /// No member responded. With `--apply`, that is reported as a blocker instead.
     pub const UNREACHABLE: u8 = 3;
     /// Interrupted by SIGINT (Ctrl-C). Shells use the same code for a process killed by that signal.
     pub const INTERRUPTED: u8 = 130;

@@ -34,7 +34,7 @@ pub(super) struct MigrationStep {
     pub(super) config: Option<PathBuf>,
     /// The member's snapshot directory and log directory, if known.
     pub(super) directories: Option<[PathBuf; 2]>,
-    /// The maximum size of a log entry, if it differs from the default.
+    /// The maximum size of a log entry in bytes, if the member is on this host and its limit differs from the default.
     pub(super) max_entry_bytes: Option<usize>,
     /// The command that stops the current server.
     pub(super) stop: String,
@@ -42,7 +42,7 @@ pub(super) struct MigrationStep {
     pub(super) start: String,
     /// The stop and start commands that roll this step back.
     pub(super) rollback: [String; 2],
-    /// True if the remaining members form a quorum while this one is down.
+    /// True if the other members that are healthy now form a quorum without this one.
     pub(super) keeps_quorum: bool,
 }
 

@@ -12,14 +12,12 @@ use tokio::net::TcpStream;
 /// The implementation that a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerImplementation {
-    /// Apache ZooKeeper.
     Apache,
-    /// Menagerie.
     Menagerie,
 }
 
 impl ServerImplementation {
-    /// Returns the other implementation.
+    /// Returns `Menagerie` for `Apache`, and `Apache` for `Menagerie`.
     pub(super) fn other(self) -> Self {
         match self {
             ServerImplementation::Apache => ServerImplementation::Menagerie,
@@ -161,7 +159,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum ServerQueryResult {
     /// The server is serving requests.
     Serving(Box<ServerInfo>),
-    /// The server responded but is not serving requests. Contains the first line of its response.
+    /// The server accepted the query, but sent no valid `srvr` statistics. Contains the first line of its response, or
+    /// a note that it closed the connection.
     NotServing(String),
     /// The server did not respond. Contains the error.
     Unreachable(String),

@@ -23,7 +23,7 @@ impl<'a> NonZeroChunkReader<'a> {
         Ok(NonZeroChunkReader { disk, path, input: disk.read_from(path, offset)?, offset, chunk: vec![0; CHUNK_BYTES] })
     }
 
-    /// Returns the next non-zero chunk and its file offset, or `None` at the end of the file.
+    /// Returns the file offset and the bytes of the next chunk that is not all zeros, or `None` at the end of the file.
     pub(super) fn next(&mut self) -> io::Result<Option<(u64, &[u8])>> {
         loop {
             let (start, count) = (self.offset, self.input.read(&mut self.chunk)?);

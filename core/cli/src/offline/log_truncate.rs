@@ -58,7 +58,8 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     print_plan(tool.out, &plan, backup.as_deref(), options.dry_run)?;
     if !options.dry_run {
         tool.out.flush()?;
-        // Only the backup consists of new files. Stay root if the backup is in a directory of another user.
+        // The backup files are the only new files, so switch to the data directory's owner only if there is a backup
+        // and that user also owns its location.
         let backup_owner = backup.as_deref().and_then(DirectoryOwner::of).map(|owner| owner.uid);
         owner::switch_to(DirectoryOwner::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
         forget_history(&RealDisk, &snap_dir)?;
@@ -236,7 +237,7 @@ fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Copies a file, without reading or writing its trailing zeros.
+/// Copies a file. Chunks of zeros at its end are not written; the copy is extended to the original length instead.
 fn copy(from: &Path, to: &Path) -> Result<(), Error> {
     let length = RealDisk.len(from).map_err(io("read", from))?;
     let mut chunks = NonZeroChunkReader::open_at(&RealDisk, from, 0).map_err(io("open", from))?;

@@ -33,34 +33,38 @@ struct LogScanState {
     last: Option<Zxid>,
     /// The zxid of the newest complete snapshot. Recovery replays the log from here.
     snapshot: Option<Zxid>,
-    /// The highest zxid in the snapshot's name and the records so far.
+    /// The highest zxid seen so far, in the newest snapshot's name or in a log record.
     reached: Zxid,
-    /// The zxids that the server recorded as durable.
+    /// The zxids that the server recorded as durable, in ascending order and at most one per epoch. The log must reach
+    /// them. Empty if only ZooKeeper has used the directory.
     durable: Vec<Zxid>,
     /// Whether the next transaction is the first of the whole directory.
     is_at_start: bool,
 }
 
 impl LogScanState {
-    /// Reads the snapshot directory that belongs to `log`.
+    /// Creates the initial state from the snapshot directory: `--snapshots` if given, and otherwise the directory of
+    /// `log`.
     fn read(disk: &dyn Disk, options: &LogVerifyOptions, log: &Path) -> Result<Self, OfflineToolError> {
         let directory = match &options.snapshots {
             Some(directory) => source::data_directory(disk, directory)?,
             None => source::parent_dir(log).to_owned(),
         };
-        // A running server raises these zxids after it has written the log, so they are read before it.
+        // Read the durable zxids before the log. A running server raises them only after it has written the log, so
+        // they cannot be ahead of an intact log that is read later.
         let durable = storage::durable_zxids(disk, &directory)?;
         let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
         Ok(LogScanState { last: None, snapshot, reached: snapshot.unwrap_or_default(), durable, is_at_start: false })
     }
 
-    /// Returns whether transactions are missing between `before` and the later `next`.
+    /// Returns whether transactions are missing between `before` and the later `next`. A jump to the start of a new
+    /// epoch counts as a gap only if a durable zxid lies between the two.
     fn has_gap(&self, before: Zxid, next: Zxid) -> bool {
         let starts_epoch = next.epoch() > before.epoch() && next.counter() <= 1;
         next != before.next() && (!starts_epoch || self.durable.iter().any(|zxid| before < *zxid && *zxid < next))
     }
 
-    /// Returns whether recovery needs transactions that would be missing directly before `next`.
+    /// Returns whether a gap directly before `next` affects recovery, because no snapshot covers it.
     fn is_needed_before(&self, next: Zxid) -> bool {
         self.snapshot.is_none_or(|snapshot| snapshot < next && self.has_gap(snapshot, next))
     }
@@ -184,8 +188,7 @@ fn verify_file(
             Err(Error::Corrupt { offset, reason: description, .. }) => {
                 history.is_at_start = false;
                 findings.add_problem(offset, description, history.last.take());
-                // `take` resets the history, so that the transactions lost to this damage are not also reported as a
-                // gap.
+                // `history.last` is now `None`, so the transactions lost to this damage are not also reported as a gap.
                 if reader.skip_corruption()?.is_none() {
                     break;
                 }

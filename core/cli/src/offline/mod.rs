@@ -8,7 +8,7 @@
 //!              ReadOnlyDisk ◀── storage ◀────┘     ProgressBar ─▶ standard error
 //! ```
 //!
-//! All reads go through a read-only `Disk`; only `log truncate` and `log fix-checksums` also use a writable one. The
+//! The tools read through a read-only `Disk`; only `log truncate` and `log fix-checksums` also use a writable one. The
 //! tools do not depend on the client or on any networking code.
 
 mod chunks;
@@ -45,7 +45,8 @@ pub use options::{LogCommand, SnapshotCommand};
 
 /// The exit codes of the offline tools.
 pub mod exit_code {
-    /// Success: nothing is damaged, the snapshots are equal, or the requested change was made.
+    /// Success: nothing is damaged, the snapshots are equal, or the requested change was made. Also returned if the
+    /// reader of standard output closed the pipe.
     pub const OK: u8 = 0;
     /// Something is damaged or missing, or the snapshots differ.
     pub const DAMAGED: u8 = 1;

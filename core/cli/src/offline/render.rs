@@ -11,7 +11,7 @@ use menagerie_core::wire::Acl;
 
 pub(super) use crate::text::{count, java_time};
 
-/// Number of data bytes shown unless `--full` is given.
+/// Number of bytes of a znode's data that text output shows. `log dump --full` shows all of them.
 pub(super) const DATA_SHOWN: usize = 64;
 
 /// Formats milliseconds since the Unix epoch as a UTC timestamp.

@@ -24,7 +24,8 @@ struct SnapshotTotals {
     sessions: BTreeMap<i64, (i32, u64)>,
 }
 
-/// Prints the snapshot. If it is damaged, returns an error, with `--partial` after printing the readable part.
+/// Prints the snapshot, and returns an error if it is damaged. With `--partial`, the readable part of a damaged
+/// snapshot is printed first.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotDumpOptions) -> OfflineToolResult {
     let snapshot = source::snapshot(tool.disk.as_ref(), &options.file)?;
     if io::stdout().is_terminal() {

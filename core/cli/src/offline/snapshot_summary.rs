@@ -6,7 +6,8 @@ use super::options::SnapshotSummaryOptions;
 use super::snapshot_map::{InMemorySnapshot, depth};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
 
-/// Prints the totals for the selected path and its descendants, down to the selected depth.
+/// Prints the bytes of data and the number of descendants for the selected znode, and for each znode up to `--depth`
+/// levels below it.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotSummaryOptions) -> OfflineToolResult {
     let file = source::snapshot(tool.disk.as_ref(), &options.file)?.file;
     let map = InMemorySnapshot::load(tool, &file, options.limits.max_buffer)?;

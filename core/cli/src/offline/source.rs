@@ -62,7 +62,8 @@ pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathB
     }
 }
 
-/// Like [`directory`], but fails if `argument` is a file.
+/// Resolves `argument` with [`directory`] to its `version-2` subdirectory, or to itself if it has none. Fails if
+/// `argument` is a file or cannot be read.
 pub(super) fn data_directory(disk: &dyn Disk, argument: &Path) -> Result<PathBuf, OfflineToolError> {
     directory(disk, argument)?
         .ok_or_else(|| OfflineToolError::Usage(format!("{} is a file; expected a data directory", argument.display())))

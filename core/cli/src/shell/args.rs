@@ -40,7 +40,7 @@ pub(super) struct ParsedArgs {
     flags: BTreeMap<&'static str, String>,
     positional: VecDeque<String>,
     warnings: Vec<String>,
-    /// The znode against which relative paths are resolved.
+    /// The znode against which relative paths are resolved. Empty after a `cd` has failed in a script.
     directory: String,
 }
 
@@ -171,7 +171,7 @@ impl ParsedArgs {
     /// create, a trailing slash requests a name that consists of the sequence number only.
     pub(super) fn path(&mut self, sequential: bool) -> Result<String, String> {
         let path = self.require("a path")?;
-        // An unset variable in a script must not select the current znode.
+        // Reject an empty path: it may come from an unset variable in a script, and would resolve to the current znode.
         if path.is_empty() {
             return Err("the path is empty".to_owned());
         }
@@ -182,7 +182,7 @@ impl ParsedArgs {
         }
     }
 
-    /// Returns the current znode. There is none after a `cd` has failed in a script.
+    /// Returns the current znode, at which relative paths start. Fails after a `cd` has failed in a script.
     fn current(&self) -> Result<&str, String> {
         if self.directory.is_empty() {
             return Err("the last `cd` failed, so the path must be absolute".to_owned());

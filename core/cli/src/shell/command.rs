@@ -137,7 +137,8 @@ impl ShellCommand {
         )
     }
 
-    /// Returns the path of the znode that the command operates on, if there is exactly one.
+    /// Returns the command's path argument, for error messages. Returns `None` if the command has no path or two, and
+    /// for `import` and `getEphemerals`.
     pub(super) fn path(&self) -> Option<&str> {
         match self {
             Self::Ls { path, .. }

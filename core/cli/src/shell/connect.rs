@@ -22,7 +22,8 @@ pub(super) async fn connect_to(options: &ShellOptions, hosts: &str) -> Result<Cl
     Ok(client)
 }
 
-/// Waits until the session is established.
+/// Waits until the session is established, and fails if it ends first. Without `--waitforconnection`, also fails if
+/// every host refuses the connection or cannot be resolved, or after `CONNECT_TIMEOUT` or a shorter session timeout.
 pub(super) async fn wait_for_session(client: &Client, options: &ShellOptions) -> Result<(), ShellError> {
     let mut states = client.states();
     let session = states.wait_for(State::is_connected);
@@ -103,8 +104,8 @@ fn outage_error(client: &Client, options: &ShellOptions, waited: Duration) -> Sh
     ShellError::no_connection(format_args!("no connection for {:.1} s: {reason}\n  hint: {hint}", waited.as_secs_f64()))
 }
 
-/// Builds the error for a session that could not be established. `waited` is `None` if the connection was refused
-/// immediately.
+/// Builds the error for a session that could not be established. `waited` is `None` if the shell gave up before the
+/// timeout, because every host refused the connection or could not be resolved.
 fn connect_error(options: &ShellOptions, waited: Option<Duration>, failure: Option<ConnectFailure>) -> ShellError {
     let within = waited.map(|waited| format!(" within {:.1} s", waited.as_secs_f64())).unwrap_or_default();
     let summary = format!("cannot connect to {}{within}", options.server);

@@ -8,7 +8,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use super::command::ShellCommand;
 use super::parser::CommandParseError;
 
-/// An error of a shell command. Its `Display` text may include a hint on a second line.
+/// An error of a shell command. Its `Display` text may include details and a hint on further lines.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct ShellError(#[from] ShellErrorKind);
@@ -35,7 +35,7 @@ pub mod exit_code {
     pub const OK: u8 = 0;
     /// The command failed, for example because the znode does not exist, or `diff` found differences.
     pub const REFUSED: u8 = 1;
-    /// The command line or a shell command is invalid.
+    /// The command line or a shell command is invalid, or a local file that it names cannot be used.
     pub const USAGE: u8 = 2;
     /// No server was reachable, or the connection or session was lost. The outcome of the command may be unknown.
     pub const NO_CONNECTION: u8 = 3;

@@ -55,8 +55,8 @@ pub(super) fn names(mut names: Vec<String>) -> String {
     format!("[{}]\n", names.join(", "))
 }
 
-/// Formats znode data as text. For a terminal, control characters are escaped, so that the data cannot inject escape
-/// sequences.
+/// Formats znode data as text, followed by a line break. For a terminal, control characters other than line breaks and
+/// tabs are escaped, so that the data cannot inject escape sequences.
 pub(super) fn text(data: &[u8], for_terminal: bool) -> Vec<u8> {
     if !for_terminal {
         return [data, b"\n"].concat();

@@ -49,7 +49,8 @@ impl Shell {
     /// watch events.
     ///
     /// # Errors
-    /// Fails if the connect string is invalid, or if a JAAS or properties file is unreadable or invalid.
+    /// Fails if the connect string or `--login` is invalid, if the password cannot be read, or if a JAAS or properties
+    /// file is unreadable or invalid.
     pub fn open(
         options: ShellOptions,
         print_event: EventPrinter,
@@ -65,7 +66,7 @@ impl Shell {
         &self.client
     }
 
-    /// Returns the current znode, which `cd` changes.
+    /// Returns the current znode, which `cd` changes. Empty after a `cd` has failed in a script.
     pub(super) fn directory(&self) -> &str {
         &self.directory
     }
@@ -97,7 +98,8 @@ impl Shell {
     /// Fails if the command is invalid or does not succeed.
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
-        // A script continues after an error, and its `deleteall .` must not apply to the previous znode.
+        // After a failed `cd` in a script, forget the current znode. The script continues, and a relative command such
+        // as `deleteall .` must not apply to the previous znode.
         if result.is_err()
             && self.mode != ShellOutputDestination::Interactive
             && words.first().is_some_and(|name| name == "cd")
@@ -198,7 +200,7 @@ impl Shell {
         }
     }
 
-    /// Changes to the new path of the current znode, if it was in the subtree that moved from `from` to `to`.
+    /// Updates the current znode after a `mv`, if it was in the subtree that moved from `from` to `to`.
     fn follow_move(&mut self, from: &str, to: &str) {
         if let Some(rest) = self.directory.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with('/')) {
             self.directory = format!("{to}{rest}");

@@ -57,7 +57,8 @@ impl LoginOptions {
         })
     }
 
-    /// Calls `read` only once, because it may prompt or consume a pipe.
+    /// Returns the cached password, or calls `read` and caches it. Reading again could prompt twice or find a pipe
+    /// empty.
     fn cached(&self, read: impl FnOnce() -> Result<String, ShellError>) -> Result<String, ShellError> {
         let password = self.password.get().cloned().map_or_else(read, Ok)?;
         Ok(self.password.get_or_init(|| password).clone())

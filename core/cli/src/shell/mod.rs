@@ -134,10 +134,10 @@ async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, She
     Ok(code)
 }
 
-/// Runs the commands on standard input, and returns the exit code of the last one that failed.
+/// Runs the commands on standard input, and returns the exit code of the last one that failed, or 0 if none did.
 ///
-/// As in `zkCli.sh`, a failed command does not stop the script. The remaining commands are skipped if no server is
-/// reachable for a session timeout, because no user is present to cancel the wait.
+/// As in `zkCli.sh`, a failed command does not stop the script. Without `--waitforconnection`, the remaining commands
+/// are skipped if no server is reachable for a session timeout, because no user is present to cancel the wait.
 async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalStyle) -> u8 {
     let mut out = std::io::stdout();
     let mut lines = LineReader::new(BufReader::new(tokio::io::stdin()));

@@ -81,7 +81,8 @@ impl ShellOptions {
     /// Creates a client that connects in the background.
     ///
     /// # Errors
-    /// Fails if the connect string is invalid, or if a JAAS or properties file is unreadable or invalid.
+    /// Fails if the connect string or `--login` is invalid, if the password cannot be read, or if a JAAS or properties
+    /// file is unreadable or invalid.
     pub(super) fn connect_lazily(&self) -> Result<Client, ShellError> {
         // As in ZooKeeper's shell, commands fail after an expiry until `connect`, so that a script cannot continue
         // without its ephemeral znodes and watches.

@@ -67,7 +67,7 @@ pub(super) fn value(quota: &Quota, limit: QuotaLimitKind) -> i64 {
     }
 }
 
-/// Returns all four values with their keys.
+/// Returns the soft and hard values for the znode count and the bytes, each with its key in the quota znode's data.
 pub(super) fn values(quota: &Quota) -> impl Iterator<Item = (&'static str, i64)> {
     QuotaLimitKind::ALL.into_iter().map(|limit| (limit.key(), value(quota, limit)))
 }

@@ -30,7 +30,8 @@ pub(super) enum WatchedChangeKind {
 
 /// Maximum time to wait for pending events to be printed after the session has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of events printed per poll. Equal to the number of events that a watch can buffer.
+/// Maximum number of events that a watch's task prints before it yields. Equal to the number of events that a watch can
+/// buffer.
 const MAX_EVENTS_PER_POLL: usize = 4096;
 
 /// The watches of one shell session. They are removed when the session ends or this value is dropped. The final event
@@ -128,7 +129,8 @@ impl ShellWatches {
         removed.len()
     }
 
-    /// Waits for the tasks to print all pending events. Call this only after the session has ended.
+    /// Waits up to `DRAIN_TIMEOUT` for the tasks to print all pending events. Call this only after the session has
+    /// ended.
     pub(super) async fn finish(&mut self) {
         let all = async { while self.tasks.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
@@ -157,7 +159,7 @@ impl ShellWatches {
     }
 }
 
-/// Prints the events that are available now. Returns `Ready` once the watch has ended.
+/// Prints up to `MAX_EVENTS_PER_POLL` events that are available now. Returns `Ready` once the watch has ended.
 fn print_pending(
     events: &Mutex<dyn WatchPollFn>,
     context: &mut Context<'_>,

@@ -26,7 +26,7 @@ pub(super) fn split(line: &str) -> Result<Vec<String>, UnclosedQuoteError> {
 
 /// Splits an incomplete line for tab completion. Like [`split`], but an unclosed quote extends to the end of the line.
 ///
-/// The last word is the one under the cursor. It is empty if the line ends in whitespace.
+/// The last word is the one under the cursor. It is empty if the line is empty or ends in unquoted whitespace.
 pub(super) fn split_partial(line: &str) -> Vec<ShellWord> {
     let scan = scan(line);
     let mut words = scan.words;

@@ -17,12 +17,12 @@ use crate::signals::SignalReceiver;
 use screen::TopViewState;
 use snapshot::{EnsembleOverview, HeavyHittersWindow};
 
-/// The exit codes. `menagerie cli` uses the same ones.
+/// The exit code if the terminal cannot be used or the output cannot be written.
 const EXIT_FAILURE: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_NO_CONNECTION: u8 = 3;
 
-/// The members update their reports once per second.
+/// The interval between polls of the members, which update their reports once per second.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 const AFTER_HELP: &str = "\
@@ -101,7 +101,7 @@ async fn print(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Result<
     }
 }
 
-/// Restores the terminal when dropped. After a panic, ratatui's hook has done so before the message is printed.
+/// Restores the terminal when dropped, except during a panic, when ratatui's panic hook has already restored it.
 struct TerminalGuard(DefaultTerminal);
 
 impl Drop for TerminalGuard {

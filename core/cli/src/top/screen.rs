@@ -15,11 +15,11 @@ use super::tables::{NO_FINDINGS, RATE_COLUMNS, TopViewTab};
 use crate::members::{self, MemberStatus, number};
 use crate::text::escape;
 
-/// The lines of the graphs: a gap, a title and two lines of bars.
+/// The height of the graphs, in lines: a gap, a title and two lines of bars.
 const GRAPH_HEIGHT: usize = 4;
 /// The graphs are hidden if they would leave fewer lines than this for the tabs and their table.
 const MIN_TABLE_HEIGHT: usize = 7;
-/// The maximum number of notes below the members.
+/// The maximum number of notes about missing data that are shown below the member table.
 const MAX_NOTES: usize = 2;
 
 /// A graph's title, its value in one member's history, and the function that combines the members' values.
@@ -34,9 +34,9 @@ const GRAPHS: [Graph; 4] = [
 
 /// The user's choices in the live view.
 pub(super) struct TopViewState {
-    /// An index into [`TopViewTab::ALL`].
+    /// The selected tab, as an index into [`TopViewTab::ALL`].
     tab: usize,
-    /// An index into [`RATE_COLUMNS`].
+    /// The sort column, as an index into [`RATE_COLUMNS`]. `None` sorts by requests plus watch events.
     sort: Option<usize>,
     window: HeavyHittersWindow,
     /// The number of rows that are scrolled out at the top.
@@ -189,7 +189,8 @@ fn member_lines(snapshot: &EnsembleOverview<'_>, width: usize) -> Vec<Line<'stat
     lines
 }
 
-/// Draws one bar per five seconds, with the newest on the right. The title has the value of the highest bar.
+/// Draws the load graphs, each with one bar per five seconds and the newest bar on the right. A graph's title shows the
+/// value of its highest bar.
 fn draw_graphs(frame: &mut Frame<'_>, area: Rect, reports: &[&MemberReport]) {
     let areas: [Rect; 4] = Layout::horizontal([Constraint::Fill(1); 4]).spacing(2).areas(area);
     for ((name, value, combine), area) in GRAPHS.into_iter().zip(areas) {
@@ -201,7 +202,7 @@ fn draw_graphs(frame: &mut Frame<'_>, area: Rect, reports: &[&MemberReport]) {
         let values: Vec<f64> = values.collect();
         let peak = values.iter().copied().fold(0.0, f64::max);
         frame.render_widget(Line::from(vec![name.dim(), format!(" ≤{}", number(peak)).into()]), title);
-        // Two lines have 16 steps. The lowest is the baseline, which distinguishes zero from no data.
+        // Two lines of block characters give 16 bar heights. Zero gets the lowest one, to distinguish it from no data.
         let steps = values.iter().rev().map(|value| 1 + (15.0 * value / peak.max(0.01)).round() as u64);
         frame.render_widget(Sparkline::default().data(steps).max(16).cyan(), bars);
     }

@@ -24,7 +24,7 @@ pub(super) enum HeavyHittersWindow {
 /// The ensemble at one moment. Rankings are sorted by requests plus watch events.
 #[derive(Debug, Serialize)]
 pub(super) struct EnsembleOverview<'a> {
-    /// In milliseconds since the Unix epoch.
+    /// The time at which this view was built, in milliseconds since the Unix epoch.
     time_ms: i64,
     pub(super) findings: Vec<DiagnosticFinding>,
     /// The reasons why the view is incomplete.
@@ -34,12 +34,12 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) clients: Vec<MemberReportEntry<&'a ClientActivity>>,
     pub(super) identities: Vec<IdentityActivity>,
     pub(super) paths: Vec<PathActivity>,
-    /// Newest first.
+    /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLock>,
 }
 
-/// An entry of one member's report.
+/// An entry of one member's report, such as a client or a slow request, with that member's id.
 #[derive(Debug, Serialize)]
 pub(super) struct MemberReportEntry<T> {
     pub(super) member: Option<i64>,
@@ -76,7 +76,8 @@ impl<'a> EnsembleOverview<'a> {
     }
 }
 
-/// Adds up the members' entries for each path, and sorts the result. The other fields come from the heaviest entry.
+/// Adds up the members' rates for each path, and sorts the paths by requests plus watch events. The other fields come
+/// from the busiest entry, except that a writer with a known address is preferred.
 fn merge_paths(mut entries: Vec<PathActivity>) -> Vec<PathActivity> {
     let by_weight = |a: &PathActivity, b: &PathActivity| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
     entries.sort_by(by_weight);
@@ -95,7 +96,8 @@ fn merge_paths(mut entries: Vec<PathActivity>) -> Vec<PathActivity> {
 }
 
 fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
-    // A member whose disk is full cannot open a session, so its report is reconstructed from `srvr`.
+    // Build a minimal report from `srvr`, for members that sent none. A member whose disk is full cannot open a
+    // session, for example, but its disk must still be diagnosed.
     let details = members.iter().filter(|member| member.role != UNKNOWN).map(|member| {
         let mut report = MemberReport { id: member.id, role: member.role.clone(), ..MemberReport::default() };
         report.disk.is_full = member.is_disk_full;

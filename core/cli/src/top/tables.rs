@@ -25,7 +25,7 @@ pub(super) const RATE_COLUMNS: [Column; 4] = [
     Column::number("BYTES/S", 5),
 ];
 
-/// One of the tables below the members.
+/// A tab of `menagerie top`, which selects the table shown below the member table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopViewTab {
     Clients,
@@ -49,7 +49,8 @@ impl TopViewTab {
         }
     }
 
-    /// Returns the table. Rankings are sorted by the column `sort` of [`RATE_COLUMNS`], or else by all messages.
+    /// Returns this tab's table. Clients, identities and paths are sorted by the column `sort` of [`RATE_COLUMNS`], or
+    /// by requests plus watch events if `sort` is `None`.
     pub(super) fn table(self, snapshot: &EnsembleOverview<'_>, sort: Option<usize>) -> TextTable {
         match self {
             TopViewTab::Clients => {

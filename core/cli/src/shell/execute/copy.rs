@@ -1,9 +1,9 @@
 //! The `cp` and `mv` commands.
 //!
-//! Both read the whole subtree first, so that every refusal precedes the first write. The steps are then sent in as few
-//! transactions as possible: first all creates, parents first, and then a check (`cp`) or a delete (`mv`) of each
-//! source at the version that was read, children first. A source is therefore never deleted before the copy is
-//! complete, nor after its data has changed or it has got a new child.
+//! Both read the whole subtree first, so that a subtree that cannot be copied is rejected before the first write. The
+//! steps are then sent in as few transactions as possible: first all creates, parents first, and then a check (`cp`) or
+//! a delete (`mv`) of each source at the version that was read, children first. A source is therefore never deleted
+//! before the copy is complete, nor after its data has changed or it has got a new child.
 
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
@@ -12,11 +12,12 @@ use super::super::contents::{ContentWalk, WalkItem, ZnodeContents, is_system};
 use super::ShellExecutionError;
 use crate::shell::error::ShellError;
 
-/// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`.
+/// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
+/// created in a transaction of its own.
 const MAX_BATCH_BYTES: usize = 512 << 10;
 /// Upper bound on the encoded size of an operation or an ACL entry, besides its strings and data.
 const OVERHEAD_BYTES: usize = 32;
-/// Maximum size of a subtree, which is held in memory.
+/// Maximum size of a subtree that can be copied or moved, in bytes. The whole subtree is held in memory.
 const MAX_SUBTREE_BYTES: usize = 256 << 20;
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
@@ -38,7 +39,7 @@ struct CopyJob<'a> {
 #[derive(Clone, Copy)]
 enum CopyStep<'a> {
     Create(&'a ZnodeContents),
-    /// Checks or deletes the source.
+    /// Checks the source znode's version (`cp`), or deletes the source znode at that version (`mv`).
     Finish(&'a ZnodeContents),
 }
 

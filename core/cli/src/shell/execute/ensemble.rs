@@ -13,7 +13,7 @@ use crate::shell::output::{OutputFormat, OutputWriter};
 
 /// Path of the configuration znode. It is read without the session's chroot.
 const CONFIG_PATH: &str = "/zookeeper/config";
-/// Maximum size of the file given to `reconfig -file`.
+/// Maximum size of the file given to `reconfig -file`, in bytes.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 impl CommandRunner<'_> {

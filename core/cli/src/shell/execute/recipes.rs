@@ -16,7 +16,7 @@ use super::{CommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputFormat, OutputWriter};
 use crate::text::{hex, java_time};
 
-/// Maximum number of children that are read and shown. Each child can hold up to 1 MiB of data.
+/// Maximum number of children that are read and shown. By default, each child can hold up to 1 MiB of data.
 const MAX_ENTRIES: usize = 200;
 /// Maximum number of characters shown of a znode's data.
 const MAX_PAYLOAD_CHARS: usize = 60;
@@ -133,7 +133,7 @@ fn ignore_no_node<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Treats `root` as a service registry and returns the children that are services.
+/// Treats `root` as a service registry, and returns the services among its first `MAX_ENTRIES` children by name.
 async fn services(
     scanner: &RecipeScanner<'_, ClientZnodeSource<'_>>,
     root: &str,

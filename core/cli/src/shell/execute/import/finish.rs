@@ -14,7 +14,8 @@ use crate::shell::error::ShellError;
 const MAX_INFLIGHT: usize = 64;
 /// Number of children created and deleted per transaction to advance a sequence counter.
 const COUNTER_BATCH: u32 = 100;
-/// A sequence counter that is further behind than this is left unchanged.
+/// Maximum amount by which a znode's sequence counter is advanced. A counter that is further behind its exported value
+/// is left unchanged, with a warning.
 const MAX_COUNTER_ADVANCE: u32 = 1_000_000;
 
 struct PendingAclRead {
@@ -70,7 +71,8 @@ impl ImportJob<'_> {
         }
     }
 
-    /// Advances the sequence counter of `path` to `target` by creating and deleting children.
+    /// Advances the sequence counter of `path` to `target` by creating and deleting children. Changes nothing in a dry
+    /// run, or if the counter is more than `MAX_COUNTER_ADVANCE` behind.
     async fn advance_counter(&self, path: &str, stat: &Stat, target: u32) -> Result<(), Error> {
         let mut remaining = target.saturating_sub(counter(stat.cversion, stat.num_children));
         if remaining > MAX_COUNTER_ADVANCE {

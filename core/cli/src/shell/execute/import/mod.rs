@@ -19,7 +19,7 @@ use super::{CommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputFormat, OutputWriter};
 use file::{ExportReader, ValidatedExportFile};
 
-/// Maximum number of failures, and of conflicts, that are printed individually.
+/// Maximum number of failures that are printed individually. Conflicts have a separate limit of the same size.
 const MAX_REPORTED: u64 = 20;
 
 /// State of one running import.
@@ -153,8 +153,8 @@ impl ImportJob<'_> {
         }
     }
 
-    /// Records that one znode could not be imported. Connection and session errors are returned, which aborts the
-    /// import.
+    /// Counts and reports a znode that could not be imported. A retryable error, such as a connection loss, or the end
+    /// of the session is returned instead, which aborts the import.
     fn record_failure(&mut self, error: Error) -> Result<(), ShellExecutionError> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
