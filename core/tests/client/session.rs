@@ -78,12 +78,17 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
 
 #[tokio::test]
 async fn client_skips_a_lagging_server() {
-    let (lagging, current) = (ScriptedServer::start().await, ScriptedServer::start().await);
-    let hosts = format!("{},{}", lagging.listener.local_addr().unwrap(), current.listener.local_addr().unwrap());
+    let (one, other) = (ScriptedServer::start().await, ScriptedServer::start().await);
+    let hosts = format!("{},{}", one.listener.local_addr().unwrap(), other.listener.local_addr().unwrap());
     let (client, connection) =
         tokio::join!(Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect(), async {
+            // A server whose last zxid is behind the client's closes the connection without a response. The client
+            // shuffles the hosts, so the first server that it tries plays that role.
+            let (lagging, current) = tokio::select! {
+                _closed = one.accept() => (&one, &other),
+                _closed = other.accept() => (&other, &one),
+            };
             loop {
-                // A server whose last zxid is behind the client's closes the connection without a response.
                 tokio::select! {
                     (connection, _) = lagging.accept() => drop(connection),
                     (connection, _) = current.accept_session() => break connection,

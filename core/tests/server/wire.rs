@@ -3,7 +3,6 @@
 #![cfg(feature = "server")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -101,6 +100,7 @@ async fn old_clients_get_a_response_without_the_read_only_byte() {
 
 /// Regression test: a slow server, for example during startup, accepted two connections from one client. The connection
 /// that the client had already abandoned took the session from the live one.
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn abandoned_connection_does_not_take_over_the_session() {
     let server = Server::start().await.unwrap();
@@ -108,10 +108,10 @@ async fn abandoned_connection_does_not_take_over_the_session() {
     let ConnectResponse { session_id, password, .. } = connection.session.clone();
     let resume = ConnectRequest { timeout_ms: 10_000, session_id, password, ..ConnectRequest::default() };
     for xid in 1..5 {
-        // Close the connection right after the request. The server runs on its own thread, so this races with its check
-        // whether the client has hung up.
+        // `TCP_CORK` holds the request back until the close, so that the request and the FIN arrive in one segment.
         let mut abandoned = std::net::TcpStream::connect(server.address()).unwrap();
-        abandoned.write_all(&frame::encode(&resume)).unwrap();
+        socket2::SockRef::from(&abandoned).set_tcp_cork(true).unwrap();
+        std::io::Write::write_all(&mut abandoned, &frame::encode(&resume)).unwrap();
         drop(abandoned);
         // Opening a later connection gives the server time to process the abandoned one.
         RawConnection::open(&server).await;

@@ -91,6 +91,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         ensemble.wait_until_latest_digests_match()?;
     } else {
         progress.read()?;
+        problems.push(format!("the client processes did not exit within {SETTLE_TIMEOUT:?}"));
         problems.extend(progress.stuck());
     }
     drop(processes);

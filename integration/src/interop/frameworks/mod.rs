@@ -48,9 +48,11 @@ impl CuratorInstall {
     ];
 
     /// Locates ZooKeeper and Curator's jars. If either is missing, prints a skip notice and returns `None`, or fails if
-    /// `MENAGERIE_REQUIRE` lists the missing one (`apache` or `curator`).
+    /// `MENAGERIE_REQUIRE` lists `curator`.
     pub fn find() -> io::Result<Option<Self>> {
-        let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(None) };
+        let Some(zookeeper) = ZooKeeperInstall::find()? else {
+            return requirement::skip_or_fail(Self::REQUIREMENT, "ZooKeeper or the JDK is missing").map(|()| None);
+        };
         match Self::JARS.iter().map(|name| Path::new(JAR_DIR).join(name)).find(|jar| !jar.exists()) {
             None => Ok(Some(CuratorInstall(zookeeper))),
             Some(jar) => {
