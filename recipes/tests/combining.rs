@@ -88,7 +88,7 @@ async fn concurrent_bounded_puts_do_not_race() -> TestResult {
     Ok(())
 }
 
-/// Regression test: every waiting take with its own handle tried to claim every new item.
+/// Regression test: when each waiting `take` had its own `Queue` handle, all of them tried to claim every new item.
 #[tokio::test]
 async fn waiting_takes_do_not_race_for_an_item() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

@@ -32,7 +32,8 @@ async fn get_add_set_and_compare_and_set_work() -> TestResult {
     Ok(())
 }
 
-/// Regression test: every read tried to delete a receipt that had never been created, which cost a quorum write.
+/// Regression test: every read tried to delete a receipt (the znode that proves a write was applied) although it had
+/// created none, which cost a quorum write.
 #[tokio::test]
 async fn reading_a_counter_does_not_write() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

@@ -14,7 +14,7 @@ fn web(id: &str, port: u16) -> ServiceInstance<()> {
     ServiceInstance::new("web").id(id).port(port)
 }
 
-/// Returns a stream whose services are the instances' ports.
+/// Opens a discovery stream for the service `web`. Each instance's port number stands in for its `tower` service.
 async fn open(client: &Client, base: &str) -> TestResult<ServiceDiscover<u16>> {
     let resolver = ServiceResolver::<()>::at(base, "web").on(client).filter(|web| web.port != Some(FILTERED_PORT));
     Ok(resolver.await?.into_discover(|instance| Ok(instance.port.ok_or("no port")?)))

@@ -49,7 +49,7 @@ async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_reje
     let second_attempt = second.started().await?;
     assert_eq!((second_attempt.task(), second_attempt.attempt()), (handle.name(), 2));
     assert!(second_attempt.token() > first_attempt.token());
-    // The master also removes the dead worker's inbox.
+    // The master also removes the dead worker's inbox, `assign/w1`.
     assert_eq!(cluster.wait_for_children("assign", 1).await?, ["w2"]);
     cluster.allow_completions(2);
     first.proxy.heal();
@@ -88,7 +88,8 @@ async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResu
     Ok(())
 }
 
-/// The assignment znode has the same path and version in both attempts, so only the task's version tells them apart.
+/// When a task is reassigned to the same worker, the first attempt's fenced writes must fail. The assignment znode has
+/// the same path and version in both attempts, so only the task's version tells them apart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() -> TestResult {
     let cluster = TaskCluster::start().await?;
@@ -277,8 +278,8 @@ async fn oversized_failure_message_is_truncated() -> TestResult {
     Ok(())
 }
 
-/// Regression test: one inbox that the master could not write blocked the whole cluster. The master kept choosing that
-/// worker and stopped checking whether the other workers had finished.
+/// Regression test: one worker's inbox (`assign/<worker>`) that the master could not write blocked the whole cluster.
+/// The master kept choosing that worker and stopped checking whether the other workers had finished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResult {
     let cluster = TaskCluster::start().await?;
@@ -403,7 +404,7 @@ async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
     cluster.root.push_str(&"x".repeat(500));
     let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    // Each read has one path and fits. The delete has two.
+    // A read request contains one path and fits within this limit. The delete request contains two paths and does not.
     let client = client_with_request_limit(&cluster, 2 * cluster.root.len()).await?;
     let handle = cluster.tasks_on(&client).attach_raw(name).await?;
     assert_eq!(completed(&handle).await?.output, "5");
@@ -413,7 +414,8 @@ async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
     Ok(())
 }
 
-/// Regression test: every sweep stopped without a warning at an expired znode whose delete request was too large.
+/// Regression test: the master's periodic removal of expired znodes stopped, without a warning, at a znode whose delete
+/// request was too large.
 #[tokio::test]
 async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
     let lines = LogCapture::default();
@@ -525,7 +527,8 @@ async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult
     Ok(())
 }
 
-/// The tutorial's commands for the client and the worker, against the real master.
+/// Plays the client and a worker by writing znodes directly, as the tutorial does in the shell, against a real
+/// `Master`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_typed_in_the_shell_work_with_the_real_components() -> TestResult {
     let cluster = TaskCluster::start().await?;

@@ -131,7 +131,7 @@ async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
     let session = client.bind_session();
     expire_while_partitioned(&service, &session, &proxy).await?;
     session.states().ended().await;
-    // This runs before the new session's handshake, because the client shares this thread.
+    // Point the client at a closed port. The client runs on this thread, so it cannot open a new session before then.
     client.set_hosts("127.0.0.1:1")?;
     let parts = ["session=0x0", "cannot connect to any server", "connection refused"];
     tokio::select! {

@@ -266,8 +266,8 @@ async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestRes
     Ok(())
 }
 
-/// Regression test: after a lost reply, the client renumbered its task a second time. Another client's task had taken
-/// the old name by then, and was deleted.
+/// Regression test: after the sequence counter overflowed, a submitter renamed its task to a unique number. After a
+/// lost reply it repeated the rename, and so deleted another client's task that had taken the old name.
 #[tokio::test]
 async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> TestResult {
     let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", i32::MAX)]).await?;

@@ -99,7 +99,7 @@ async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestRe
     eventually("each item has exactly one holder", held, is_complete).await
 }
 
-/// Like [`wait_until_stable`], but first waits until each worker holds the number of items given in `parts`.
+/// Waits until each worker holds the number of items given in `parts`, and then calls [`wait_until_stable`].
 async fn wait_for_distribution(workers: &[&PartitionWorker], parts: &[usize]) -> TestResult<Vec<HeldItems>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
     let is_right = |held: &Vec<HeldItems>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());

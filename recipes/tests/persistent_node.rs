@@ -254,7 +254,7 @@ async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
     expire_and_wait(&service, &client).await?;
     // Wait for the new session first, so that skipping time does not interrupt its handshake.
     client.exists("/").await?;
-    // The first touch is now due.
+    // Advance to the time when the first write to the `touch` child is due.
     skip_time(ttl / 2).await?;
     let touch = format!("{}/touch", node.path());
     let version = async || Ok(other.get_data(&touch).await?.1.version);

@@ -56,7 +56,7 @@ pub(crate) async fn drain(queue: &Queue<String>) -> TestResult<Vec<String>> {
     Ok(all)
 }
 
-/// Like [`drain`], but syncs first so that it sees all earlier puts from other clients.
+/// Syncs, so that all earlier puts from other clients are visible, and then takes all available items with [`drain`].
 pub(crate) async fn drain_synced(client: &Client, queue: &Queue<String>) -> TestResult<Vec<String>> {
     client.sync("/").await?;
     drain(queue).await

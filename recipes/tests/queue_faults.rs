@@ -170,7 +170,7 @@ async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories(
             async move { consumer.take().await }
         });
         wait_for_child_watches(&proxy, &client, before, 1).await?;
-        // Delete the empty container, as the server's reaper would.
+        // Delete the empty item directory. It is persistent, so this simulates an operator and not the server's reaper.
         other.delete(&items, Version::Any).await?;
         eventually("the directory is recreated", async || Ok(other.exists(&items).await?), Option::is_some).await?;
         // One listing finds the directory missing, and the next one sets the watch.

@@ -122,7 +122,7 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
         let mut frame = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut frame).await?;
         let reply = if requests.fetch_add(1, Ordering::Relaxed) == 0 {
-            // The protocol version, the timeout, the session id, the password and the read-only flag.
+            // A connect response: protocol version, timeout, session id, password and read-only flag.
             [&[0; 4][..], &60_000_i32.to_be_bytes(), &1_i64.to_be_bytes(), &[0, 0, 0, 16], &[0; 16], &[1]].concat()
         } else {
             let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
@@ -130,7 +130,7 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
             let has_no_error = [OpCode::Sync, OpCode::AddWatch].iter().any(is);
             let error = if is_read { ErrorCode::NoNode } else { ErrorCode::NotReadOnly };
             let code = if has_no_error { 0 } else { error.code() };
-            // The xid, the zxid, the error code and an empty string as the body.
+            // A reply: xid, zxid, error code, and an empty string as the body.
             [&frame[..4], &[0; 8], &code.to_be_bytes(), &[0; 4]].concat()
         };
         stream.write_all(&[&(reply.len() as u32).to_be_bytes()[..], &reply].concat()).await?;

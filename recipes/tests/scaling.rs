@@ -186,7 +186,7 @@ async fn contender_stream_reads_only_changed_contenders() -> TestResult {
     Ok(())
 }
 
-/// Checks that `is_empty` receives no more bytes as znodes named `prefix` are added.
+/// Checks that the reply bytes for one `is_empty` call do not grow as pages of znodes named `prefix` are added.
 async fn assert_is_empty_reads_one_page(
     client: &Client,
     proxy: &FaultProxy,

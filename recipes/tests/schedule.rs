@@ -227,7 +227,7 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     Ok(())
 }
 
-/// Regression test: the runner counted all missed ticks before it returned.
+/// Regression test: after a long outage, a runner that was asked to shut down first counted every missed tick.
 #[tokio::test]
 async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -244,8 +244,8 @@ async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a leader with another expression dropped the ticks that were due. It first recorded none of them,
-/// and later only one.
+/// Regression test: a new leader with a different cron expression skipped the ticks that were due, and recorded at most
+/// one of them as missed.
 #[tokio::test]
 async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -260,7 +260,8 @@ async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestRes
     Ok(())
 }
 
-/// Regression test: a new expression applied from the last handled tick on, so a tick in the past ran at once.
+/// Regression test: a changed cron expression was evaluated from the last handled tick instead of from the current
+/// time, so a tick in the past ran at once.
 #[tokio::test]
 async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
     let (service, client) = start_with_client().await?;
@@ -354,7 +355,8 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
             }
             continue;
         }
-        // Some crashes race with the tick, unless that tick is needed for a crash in the middle of a run.
+        // Once a week, crash a process just as the tick becomes due. Skip this if the day's run hangs, because that
+        // run's process is crashed below.
         fleet.set_time(day * DAY + 4 * HOUR);
         if day % 7 == 3 && !is_hanging(tick_of(day)) {
             fleet.crash(day as usize % 3).await?;

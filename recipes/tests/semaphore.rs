@@ -288,7 +288,7 @@ async fn lock_and_semaphore_on_one_path_refuse_each_other() -> TestResult {
     let permit = pool.acquire().await?;
     assert!(matches!(lock.acquire().await, Err(Error::ForeignNames { .. })));
     permit.release().await?;
-    // The empty znodes of an unused semaphore are no obstacle.
+    // The empty `locks` and `leases` directories of an unused semaphore do not prevent a lock on the same path.
     lock.acquire().await?.release().await?;
     Ok(())
 }
@@ -310,8 +310,8 @@ async fn mismatched_fixed_permit_count_is_rejected() -> TestResult {
     assert!(service.children(&format!("{path}/locks")).await?.is_empty(), "rejected contenders must leave the queue");
     assert!(one.is_valid() && two.is_valid());
     drop((one, two));
-    // The permit count can be changed in two ways: by passing a new count while the semaphore is unused, or by writing
-    // it to the semaphore's znode, as here.
+    // Change the permit count by writing it to the semaphore's znode. Passing a different count works only after the
+    // server has reaped that znode.
     client.set_data(&path, "3", Version::Any).await?;
     let three = pool(3).acquire_many(3).await?;
     assert!(matches!(pool(2).acquire().await, Err(Error::Invalid(_))));

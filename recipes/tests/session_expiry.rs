@@ -71,7 +71,7 @@ const ROWS: &[Row] = rows![
     bound_client,
 ];
 
-/// Makes a recipe use the client under test, in the way that the fixture selects.
+/// Passes the client under test to a recipe with `on`, unless the fixture has made it the ambient client.
 macro_rules! on {
     ($fixture:expr, $recipe:expr) => {{
         let recipe = $recipe;
@@ -82,7 +82,7 @@ macro_rules! on {
 struct Fixture {
     service: TestService,
     proxy: FaultProxy,
-    /// The client under test, with the default threads.
+    /// The client under test. It connects through `proxy`, and runs its session on a dedicated thread, as by default.
     client: Client,
     /// A client whose session does not expire.
     other: Client,
@@ -127,7 +127,7 @@ impl Fixture {
         Ok(tokio::try_join!(wait, disrupt)?.0)
     }
 
-    /// Waits until a maintained znode exists in the client's current session.
+    /// Waits until `status` reports that its znode exists in the client's current session.
     async fn wait_until_present(&self, mut status: watch::Receiver<PersistentNodeStatus>) -> TestResult {
         let id = || self.client.session_id();
         status
@@ -136,7 +136,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Closes both clients while the row's recipes are still alive, and checks that no session remains.
+    /// Closes both clients while the caller's recipes are still alive, and checks that the server has no session left.
     async fn close(&self) -> TestResult {
         self.client.exists("/").await?;
         self.client.close().await?;
@@ -535,7 +535,7 @@ async fn schema(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-/// A recipe that was given a bound handle ends with that session.
+/// A recipe that uses a client from `bind_session` fails when that session expires, instead of using a new session.
 async fn bound_client(f: &Fixture) -> TestResult {
     let session = f.client.bind_session();
     let (lock, member) = (Lock::at("/lock").on(&session), Group::join("/group", "host-1").on(&session).await?);

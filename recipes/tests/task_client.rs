@@ -63,7 +63,8 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
     Ok(())
 }
 
-/// Without its receipt and its task, a submit that was applied looks like one that was not.
+/// A submit loses its reply, and both the task and its receipt (the znode that proves the submit was applied) expire
+/// before the client reconnects. The client cannot tell whether the submit was applied, so it must not repeat it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
     let cluster = TaskCluster::start().await?;
@@ -124,7 +125,8 @@ async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
     Ok(())
 }
 
-/// Like the test above, but the leading server is killed while the reply to the submits is outstanding.
+/// The ensemble's leader is killed while the reply to 64 submits is outstanding. Recovery must not read every task in
+/// the backlog.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_crash_during_pending_submits_costs_few_requests() -> TestResult {
     let mut service = TestService::ensemble(3).await?;

@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 const SHORT: Duration = Duration::from_millis(1);
 
-/// A task that fails in the given way until the given attempt.
+/// A task whose first field selects how it fails, and whose second field is the first attempt that succeeds.
 #[derive(Serialize, Deserialize)]
 struct Flaky(String, u32);
 
@@ -82,7 +82,7 @@ async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
     let letter = tasks.dead_letters().await?.remove(0);
     assert_eq!([&*letter.task, &letter.kind, &letter.worker, &letter.error], [failed.name(), "long", "w1", "xxx"]);
     assert_eq!((letter.attempts, &letter.payload[..]), (1, &b"-3"[..]));
-    // The handler is fixed and deployed.
+    // Replace the worker with one whose `long` handler succeeds.
     worker.shut_down().await?;
     let _worker = cluster.spawn(Worker::new().handle_raw("long", async |input, _| Ok(input))).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
@@ -137,12 +137,12 @@ async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> Tes
         assert_eq!(cluster.assignments().await?.len(), assigned);
         assert!(cluster.assignments().await?.contains(&poison.name().to_owned()));
         worker.crash(&cluster.service).await?;
-        // The counts are in the znodes, so they survive the master.
+        // The attempt counts are stored in the task znodes, so they survive a crash of the master.
         cluster.wait_for_children("assign", 0).await?;
         master.crash(&cluster.service).await?;
     }
     assert_eq!(failure(&poison).await?.0, 5);
-    // The other tasks can still fail twice.
+    // The two worker crashes did not count as failures of the other tasks, so each can still fail twice.
     let _master = cluster.master("m").await?;
     let fail_twice = Worker::new()
         .handle_raw("square", async |input, ctx| if ctx.attempt() < 5 { Err("not yet".into()) } else { Ok(input) });
@@ -154,7 +154,8 @@ async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> Tes
     Ok(())
 }
 
-/// A master that empties a dead worker's inbox in several multis may die in between.
+/// A worker dies with two tasks, and the master crashes after taking back only one. The next master must not treat the
+/// remaining task as the sole cause of the worker's death.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestResult {
     let cluster = TaskCluster::start().await?;
@@ -496,7 +497,8 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
         starved.spawn(Master::new().on(&client).root(&cluster.root).run());
         let starvation = async {
             soon("both handlers start", async { (starting.recv().await, starting.recv().await) }).await?;
-            // A session with the same timeout that falls silent now proves by expiring that the timeout has passed.
+            // Partition a second session that has the same timeout. Once it expires, the handlers have blocked the
+            // runtime for longer than the session timeout.
             let proxy = FaultProxy::start(&hosts).await?;
             let silent = builder.hosts(proxy.hosts()).connect().await?;
             silent.create(&cluster.path("workers/silent"), "slots=0", CreateMode::Ephemeral).await?;
@@ -518,7 +520,8 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult {
-    // The second server's limit is below the client's, so it closes the connection instead of replying.
+    // In the second round the server's request limit is below the client's, so the server closes the connection on an
+    // oversized request.
     for limit in [0xf_ffff, 100_000] {
         let server = Server::builder().max_request_bytes(limit).max_session_timeout(Duration::from_mins(1));
         let server = server.start().await?;
@@ -543,7 +546,7 @@ async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult 
     Ok(())
 }
 
-/// One batch of these tasks exceeds Menagerie's limit on the reply to a `multi_read`.
+/// Reading these 18 tasks in one `multi_read` would exceed Menagerie's reply size limit, so the batch must be split.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
     let cluster = TaskCluster::start().await?;

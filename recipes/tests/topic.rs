@@ -138,8 +138,8 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     }
     proxy.heal();
     assert_eq!(read(&mut subscription, 48).await?, (2..50).collect::<Vec<_>>());
-    // Empty and delete the directory, as happens to a reaped container. Sequence numbers restart, and new messages must
-    // not be skipped as old.
+    // Empty and delete the directory, as an operator might. Sequence numbers restart, and new messages must not be
+    // skipped as old.
     for name in service.children(&messages).await? {
         other.delete(&format!("{messages}/{name}"), Version::Any).await?;
     }

@@ -64,7 +64,7 @@ async fn concurrent_transactions_lose_no_updates() -> TestResult {
         soon("the task finishes its transfers", task).await???;
     }
     assert_eq!((number(&client, &a).await?, number(&client, &b).await?), (TASKS * ROUNDS, -TASKS * ROUNDS));
-    // A session has one witness znode per concurrent commit, and they are removed with the session.
+    // A witness is an ephemeral znode that shows whether a commit was applied. A session has one per concurrent commit.
     assert!(service.children(&service.path("witnesses")).await?.len() <= TASKS as usize);
     client.close().await?;
     assert!(service.children(&service.path("witnesses")).await?.is_empty());

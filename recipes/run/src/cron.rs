@@ -129,7 +129,8 @@ async fn run_tick(
     Err(format!("the command was stopped: {}", doubt.reason).into())
 }
 
-/// Forwards signals until the command exits. Stops the command if the next tick replaces it, or after `limit`.
+/// Forwards signals until the command exits, and fails unless its exit code is 0. Stops the command after `limit`, or
+/// when the schedule asks the run to stop because the next tick replaces it or the leadership has ended.
 async fn wait_or_stop(
     job: &mut RunningCommand,
     tick: &Tick,

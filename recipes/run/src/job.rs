@@ -25,14 +25,17 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the command's children may outlive it after a shutdown signal. A shell script exits at once on SIGTERM,
 /// while the programs that it started are still cleaning up.
 const CHILDREN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the command's children may outlive it otherwise. After `exec > >(tee log)`, they still hold its output.
+/// How long the command's children may outlive it if there was no shutdown signal. After `exec > >(tee log)` in a
+/// script, `tee` may still be writing the script's output.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A time in which the process ids cannot go through a whole cycle.
+/// The age below which a command's processes are searched for only among recent process ids. It is too short for the
+/// ids to go through a whole cycle.
 const MAX_SHORT_RUN: Duration = Duration::from_millis(250);
 const CHILDREN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The environment variables for the fencing token, and for the path that was given on the command line.
+/// The environment variable that gives the command its fencing token.
 pub(crate) const TOKEN_VARIABLE: &str = "MENAGERIE_TOKEN";
+/// The environment variable that gives the command the znode path from the command line.
 pub(crate) const PATH_VARIABLE: &str = "MENAGERIE_PATH";
 
 /// The user's command.
@@ -61,7 +64,7 @@ impl CommandLine {
         let files: Vec<PathBuf> = if program.contains('/') {
             vec![PathBuf::from(name)]
         } else {
-            // Without the variable, the C library chooses the directories.
+            // Without `PATH`, the C library searches its own default directories, so skip the check.
             let Some(directories) = std::env::var_os("PATH") else { return Ok(()) };
             std::env::split_paths(&directories).map(|directory| directory.join(&name)).collect()
         };
@@ -129,8 +132,8 @@ impl RunningCommand {
         self.is_shutting_down
     }
 
-    /// Returns the process groups of the job. The second exists only if the command has created it, as `timeout(1)`
-    /// does.
+    /// Returns the watchdog's process group, in which the command starts, and the command's own group. The second
+    /// exists only if the command has created it, as `timeout(1)` does.
     fn groups(&self) -> [Pid; 2] {
         [self.watchdog.pid, self.pid]
     }
@@ -144,7 +147,8 @@ impl RunningCommand {
         }
     }
 
-    /// Sends `signal` to the command and its children.
+    /// Sends `signal` to the command's process groups. Only SIGKILL also goes to the groups that its descendants have
+    /// created. Does nothing once SIGKILL has been sent.
     pub(crate) fn signal(&mut self, signal: Signal) {
         // After the kill, the group ids may be reused.
         if self.is_killed {
@@ -153,7 +157,7 @@ impl RunningCommand {
         self.is_shutting_down |= is_shutdown(signal);
         self.is_killed = signal == Signal::KILL;
         if is_shutdown(signal) || self.is_killed {
-            // Look before the signal ends the parents through which the groups are found.
+            // Nested groups are found through their parent processes, so list them before the signal ends the parents.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
         }
         if self.is_killed {
@@ -162,14 +166,15 @@ impl RunningCommand {
         signal_groups(&self.groups(), signal);
     }
 
-    /// Waits for the command to exit, and kills the processes that it leaves behind. Cancel safe.
+    /// Waits for the command to exit, gives its remaining processes a few seconds to exit too, and then kills them.
+    /// Cancel safe.
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus, RunCliError> {
         let status = self.child.wait().await.map_err(RunCliError::io("wait for the command"))?;
         if self.is_killed {
             return Ok(status);
         }
         if self.children_deadline.is_none() && !self.nested.is_empty() {
-            // Until now, the command could stop these groups in its own order.
+            // The nested groups were not signalled while the command ran, so that it could stop them in its own order.
             self.nested = self.processes().nested_groups(&self.groups(), &self.nested);
             signal_groups(&self.nested, Signal::TERM);
         }
@@ -201,7 +206,8 @@ impl RunningCommand {
         }
     }
 
-    /// Forwards signals until the command exits. If `doubt` resolves first, stops the command.
+    /// Forwards signals until the command exits. Stops the command if `doubt` resolves first, which means that the
+    /// session may be about to expire or the lock is lost.
     pub(crate) async fn supervise(
         &mut self,
         signals: &mut Signals,
@@ -226,7 +232,8 @@ impl Drop for RunningCommand {
 
 pub(crate) enum CommandOutcome {
     Exited(ExitStatus),
-    /// The runner stopped the command. `was_shutting_down` is true if it had forwarded a shutdown signal before.
+    /// The runner stopped the command, or did not start it, because the lock or leadership was or might be lost.
+    /// `was_shutting_down` is true if the runner had already forwarded a shutdown signal.
     Stopped {
         reason: String,
         was_shutting_down: bool,

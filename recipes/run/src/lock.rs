@@ -67,7 +67,7 @@ pub(crate) struct LeaderCliOptions {
 }
 
 impl LockCliOptions {
-    /// Acquires the lock. Returns `None` if it is not free and waiting is not allowed.
+    /// Acquires the lock. Returns `None` if it is not free and `--no-wait` or a zero `--timeout` was given.
     async fn acquire(&self, client: &Client) -> Result<Option<Guard>, Error> {
         // The builders have the same methods, but no common trait.
         macro_rules! acquire {

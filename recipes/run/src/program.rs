@@ -93,7 +93,7 @@ enum CliCommand {
     Man { directory: PathBuf },
 }
 
-// The subcommands that hold znodes, and therefore handle signals.
+// The subcommands that run a command or a master. They install signal handlers, so that they can stop cleanly.
 #[derive(Subcommand)]
 enum LongRunningSubcommand {
     /// Run a command once, while holding a lock
@@ -191,7 +191,7 @@ async fn connect_and_serve(
     signals: &mut Signals,
 ) -> Outcome {
     let session: &RunnerSession = &signals.unless_interrupted(connect.connect()).await??;
-    // `lock` shares its standard error with a short job, and reports each failure itself.
+    // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));
     }

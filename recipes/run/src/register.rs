@@ -102,7 +102,7 @@ pub(crate) async fn register(options: &RegisterCliOptions, session: &RunnerSessi
             }
             sleep(options.drain).await;
         };
-        // A second signal skips the rest of the wait.
+        // A second shutdown signal, or SIGHUP, skips the rest of the wait.
         let _ = signals.unless_interrupted(drained).await;
     }
     job.signal(shutdown);

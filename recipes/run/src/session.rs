@@ -112,7 +112,8 @@ impl RunnerSession {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100
     }
 
-    /// Waits until the session is certain to last long enough to start and stop a command.
+    /// Waits until the session is certain to last long enough to start and stop a command. Also returns if the client
+    /// has ended.
     pub(crate) async fn confirm(&self) {
         let mut changes = self.confirmed.clone();
         while self.deadline(START_PERCENT) <= Instant::now() {

@@ -28,7 +28,8 @@ pub(crate) struct Signals {
 impl Signals {
     /// Installs the handlers, for the rest of the process's life.
     ///
-    /// A signal that this process inherited as ignored, as under `nohup`, stays ignored for the command too.
+    /// On Linux, a signal that this process inherited as ignored, as under `nohup`, gets no handler, so it stays
+    /// ignored for the command too.
     pub(crate) fn install() -> Result<Self, RunCliError> {
         let ignored = ignored_mask();
         let is_handled = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
@@ -53,7 +54,7 @@ impl Signals {
         .await
     }
 
-    /// Waits for a signal that ends this process while no command runs. Cancel safe.
+    /// Waits for SIGINT, SIGQUIT, SIGTERM or SIGHUP, and discards other signals. Cancel safe.
     pub(crate) async fn interrupt(&mut self) -> Signal {
         loop {
             let signal = self.recv().await;
@@ -63,11 +64,12 @@ impl Signals {
         }
     }
 
-    /// Ends this process by SIGINT if it has received one and `code` reports it. A shell aborts its script after Ctrl-C
-    /// only if the current program dies of the signal.
+    /// Ends this process by SIGINT if it has received one and the exit `code` is 130 (128 + SIGINT). A shell aborts its
+    /// script after Ctrl-C only if the current program dies of the signal.
     pub(crate) fn reraise_sigint(&self, code: u8) {
         if self.has_received_sigint && code == 130 {
-            // Safe code can restore a signal's default action only with `exec`. Without a shell, the caller continues.
+            // Safe code can restore a signal's default action only with `exec`. If `/bin/sh` cannot be run, this
+            // function returns and the process exits normally.
             let _ = Command::new("/bin/sh").args(["-c", "kill -INT $$; exit 130"]).exec();
         }
     }

@@ -147,7 +147,7 @@ async fn wait_for_outputs(options: &SubmitCliOptions, tasks: &TaskClient, result
     }
 }
 
-/// Prints one line if the tasks cannot run for lack of a master or a worker. Never returns.
+/// Waits for `NOTICE_DELAY`, and then prints one line if the tasks lack a master or a worker. Never returns.
 async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> Outcome {
     tokio::time::sleep(NOTICE_DELAY).await;
     let (kind, root) = (&options.kind, &options.cluster.root);
@@ -165,7 +165,7 @@ pub(crate) async fn result(options: &TaskSelectionCliOptions, client: &Client) -
 
 /// Prints the outputs in the order in which the tasks finish, and a message for each task that has none.
 async fn print_outputs(results: TaskResults<Bytes>) -> Outcome {
-    // A task whose output cannot be written must stay on the server.
+    // Delete each task only after its output is printed, so that a failed write leaves the task on the server.
     let (mut results, mut code) = (results.delete_on_next_poll(), 0);
     while let Some((_, outcome)) = results.next().await {
         match outcome {

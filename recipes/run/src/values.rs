@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use menagerie_core::wire::path::{self, PathError};
 
-/// The longest accepted duration: ten years. It keeps the arithmetic on instants from overflowing.
+/// Ten years. Longer durations are clamped to this, so that arithmetic on instants cannot overflow.
 const MAX_DURATION: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// Parses a duration as `timeout(1)` does: a number with an optional unit. It also accepts `ms`.

@@ -32,7 +32,8 @@ impl ProcessGroupWatchdog {
         // Unlike the program's path, this link stays valid after an upgrade has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let mut command = Command::new(if link.exists() { link } else { std::env::current_exe()? });
-        // With the runner's name, `pkill -9 -f menagerie-run` would kill both and leave the command running.
+        // Use a different process name, or `pkill -9 -f menagerie-run` would kill the watchdog together with the runner
+        // and leave the command running.
         command.arg0("run-watchdog").arg(ARGUMENT).process_group(0);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let pid = pid_of(&process)?;
@@ -43,7 +44,8 @@ impl ProcessGroupWatchdog {
     /// Makes the watchdog also kill the process group that the process `command` may create.
     pub(crate) async fn add(&mut self, command: Pid) {
         if let Some(pipe) = &mut self.process.stdin {
-            // The write fails only if the command has already killed its own process group.
+            // The write fails only if the watchdog is dead, for example because the command has killed its process
+            // group.
             let _ = pipe.write_all(command.as_raw_pid().to_string().as_bytes()).await;
         }
     }
@@ -61,7 +63,7 @@ pub(crate) fn run() -> Outcome {
     let _forwarded = Signals::install()?;
     io::stdout().write_all(b"\n").map_err(RunCliError::io("notify the runner"))?;
     let mut command = String::new();
-    // An error also means that the runner is gone.
+    // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut command);
     let command = command.parse::<i32>().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
     let groups: Vec<Pid> = command.into_iter().chain([process::getpid()]).collect();

@@ -22,7 +22,8 @@ use crate::signals::Signals;
 use crate::tasks::ClusterRootCliOptions;
 use crate::values;
 
-/// The default limit of a znode's data. The recipe also rejects a smaller output if its record does not fit.
+/// The maximum size of a command's output, which is about the default size limit of a znode. The worker also rejects a
+/// smaller output if the task's result record does not fit into one request.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// The exit code with which a command fails its task without a retry: `EX_DATAERR` in `sysexits.h`.
 const EXIT_PERMANENT_FAILURE: u8 = 65;
@@ -92,7 +93,8 @@ pub(crate) async fn worker(options: &WorkerCliOptions, session: &RunnerSession, 
     outcome
 }
 
-/// Runs `service`. The first signal requests a graceful `shutdown`, and the second cancels the service.
+/// Runs `service`. The first SIGINT, SIGQUIT, SIGTERM or SIGHUP requests a graceful `shutdown`, and the second cancels
+/// the service.
 async fn run_until_signal(
     mut service: LocalBoxFuture<'_, Result<(), Error>>,
     shutdown: oneshot::Sender<()>,
@@ -112,7 +114,8 @@ async fn run_until_signal(
 struct TaskCommandRunner {
     command: CommandLine,
     session: RunnerSession,
-    /// Reports that the command cannot be started. A clone exists for as long as a command runs.
+    /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
+    /// stays open until the last command has ended.
     failures: mpsc::Sender<RunCliError>,
     /// Requests the shutdown of the worker.
     stop: Arc<Notify>,
@@ -129,14 +132,15 @@ impl TaskCommandRunner {
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
         let job = match RunningCommand::start(command).await {
             Err(error @ RunCliError::Spawn { .. }) => {
-                // The task is not at fault. The shutdown hands it back, which uses no attempt.
+                // The task is not at fault, so shut the worker down. That returns the task to the master without using
+                // up an attempt.
                 let _ = self.failures.try_send(error);
                 self.stop.notify_one();
                 return pending().await;
             }
             started => started?,
         };
-        // Dropping the sender signals the cancellation.
+        // If the worker drops this future, `_attempt` is dropped too, which makes the spawned task stop the command.
         let (_attempt, cancelled) = watch::channel(());
         tokio::spawn(self.supervise(job, input, cancelled)).await?
     }

@@ -75,7 +75,8 @@ pub(crate) async fn wait_for_requests(proxy: &FaultProxy, op: OpCode, count: usi
     Ok(())
 }
 
-/// Returns the number of reads and writes that the proxy has received.
+/// Returns the number of common read and write requests that the proxy has received. Unlike
+/// `FaultProxy::total_requests`, it counts only the opcodes listed here, so pings and watch requests are left out.
 pub(crate) fn total_requests(proxy: &FaultProxy) -> usize {
     let reads = [OpCode::Exists, OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetData, OpCode::Sync];
     let writes = [OpCode::Create2, OpCode::CreateContainer, OpCode::Delete, OpCode::Multi, OpCode::SetData];

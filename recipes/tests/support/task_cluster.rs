@@ -1,4 +1,4 @@
-//! A master-worker cluster for tests. Each master and worker has its own session behind a proxy.
+//! A master-worker cluster for tests. Each master and worker has its own session, in most cases behind a proxy.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::convert::Infallible;
@@ -104,7 +104,7 @@ impl TaskCluster {
         Ok(MasterOrWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
     }
 
-    /// Starts a worker that has only its own handlers.
+    /// Runs `worker` in this cluster as it is, without the standard test handlers and without a proxy.
     pub(crate) async fn spawn(&self, worker: Worker) -> TestResult<JoinHandle<Result<Infallible, Error>>> {
         Ok(tokio::spawn(worker.on(&self.service.client().await?).root(&self.root).run()))
     }
