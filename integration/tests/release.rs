@@ -24,7 +24,7 @@ struct Package {
     version: String,
     rust_version: Option<String>,
     manifest_path: PathBuf,
-    /// The registries that the package is restricted to. Empty for `publish = false`.
+    /// The registries that the package may be published to. `None` means any; `publish = false` gives an empty list.
     publish: Option<Vec<String>>,
     dependencies: Vec<Dependency>,
 }
@@ -65,7 +65,7 @@ fn documents_state_the_current_versions() -> TestResult {
 #[test]
 fn published_packages_contain_the_files_that_they_use() -> TestResult {
     let included = Regex::new(r#"include_(?:str|bytes)!\(\s*"([^"]+)""#)?;
-    // The first string literal after the variable, up to a format argument.
+    // Captures the path in the first string literal after `CARGO_MANIFEST_DIR`, up to the first `{`.
     let from_manifest = Regex::new(r#"CARGO_MANIFEST_DIR"\)[^";]*"/?([^"{]+)"#)?;
     let published: Vec<_> = packages()?.into_iter().filter(|package| package.publish.is_none()).collect();
     assert_eq!(published.len(), 4);

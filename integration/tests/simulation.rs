@@ -69,8 +69,8 @@ fn never_active_pending_config_is_ignored() -> TestResult {
 }
 
 /// Regression test: a member that won every election but could not gather a quorum left the ensemble without a leader.
-/// This runs a sample of the graphs. `simulate --partitions --seeds 5096` runs all graphs of three members, and
-/// 1,000 of five.
+/// This test runs a sample of the connectivity graphs. `simulate --partitions --seeds 5096` runs all graphs of three
+/// members, and 1,000 graphs of five.
 #[test]
 fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
     let mut sum = PartitionReport::default();
@@ -84,8 +84,9 @@ fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
     Ok(())
 }
 
-/// Regression test: in these graphs of five, the hub's turn never came, came too late, overlapped with another turn, or
-/// was lost to an interrupted history copy or sync.
+/// Regression test: in these partitions of five members, no leader was elected within `initLimit`. The hub (a member
+/// that a quorum can reach) needs a turn as the preferred candidate. That turn never came, came too late, overlapped
+/// with another member's turn, or was wasted by an interrupted history copy or sync.
 #[test]
 fn hub_of_five_members_gets_its_turn_in_time() -> TestResult {
     for seed in [4432, 4766, 4818, 4916, 5159, 5207, 5478, 6439, 7302, 9167, 10087] {

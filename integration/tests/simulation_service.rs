@@ -90,7 +90,7 @@ fn first_seed_that_violates(check: &str, bug: ServiceBug, options: impl Fn(u64) 
     Ok(seed)
 }
 
-/// Each rule for comparing trees has a planted bug, which must violate the expected invariant.
+/// Each rule by which members compare their tree digests has a planted bug, which must violate the expected invariant.
 #[test]
 fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
     let options = |seed| ServiceOptions {

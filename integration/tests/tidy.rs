@@ -318,7 +318,7 @@ fn recipes_crate_has_few_dependencies() -> TestResult {
     Ok(())
 }
 
-/// The first command in README.md builds this package.
+/// The first command in `README.md` builds `menagerie-examples`, so that package must stay quick to compile.
 #[test]
 fn basic_examples_build_without_web_frameworks() -> TestResult {
     let packages = dependencies(&["-p", "menagerie-examples"])?;

@@ -33,7 +33,7 @@ async fn writes_continue_on_a_small_disk() -> TestResult {
     Ok(())
 }
 
-/// The members' disks run low at the same time, and the leader's tree is often ahead of its log.
+/// Covers purging when all members' disks run low at the same time, and the leader's tree is often ahead of its log.
 #[tokio::test(flavor = "multi_thread")]
 async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
     let disks = [SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(DISK_MIB)?];
@@ -53,8 +53,8 @@ async fn ensemble_keeps_writing_on_small_disks() -> TestResult {
     Ok(())
 }
 
-/// Regression test: the old log was never purged, because the tree cannot advance during a sync, and because the
-/// waiting transactions did not count as a shortage.
+/// Regression test: a rejoining member on a small disk stopped forever, because it never purged its old log. Its tree
+/// cannot advance during a sync, and its free-space check ignored the transactions that were waiting to be logged.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejoining_member_makes_room_for_the_writes_that_it_lacks() -> TestResult {
     for is_restarted in [true, false] {
@@ -66,7 +66,7 @@ async fn rejoining_member_makes_room_for_the_writes_that_it_lacks() -> TestResul
         let leader = ensemble.rejoin(1)?;
         let client = ensemble.connect_to(&[leader]).await?;
         client.create("/node", "", CreateMode::Persistent).await?;
-        // Each part fits on the disk, and the second is small enough for a DIFF sync.
+        // Each of the two batches of writes fits on the disk alone, and the second is small enough for a DIFF sync.
         write(&client, 650).await?;
         ensemble.wait_until_in_sync()?;
         ensemble.member(1).pause()?;
@@ -154,7 +154,7 @@ async fn connect(server: &ServerProcess) -> TestResult<Client> {
     Ok(tokio::time::timeout(WRITE_TIMEOUT, connect).await.map_err(|_| "the server opens no session")??)
 }
 
-/// Sets `/node` `count` times, ten writes at a time.
+/// Sets `/node` in pipelined batches of ten writes, `count` times in total (rounded up to a multiple of ten).
 async fn write(client: &Client, count: i32) -> TestResult {
     for done in (0..count).step_by(10) {
         let calls: Vec<_> = (0..10).map(|_| client.set_data("/node", vec![1; ZNODE_BYTES], Version::Any)).collect();

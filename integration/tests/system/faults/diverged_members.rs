@@ -54,7 +54,8 @@ async fn diverged_leader_steps_down_and_no_follower_copies_it() -> TestResult {
     Ok(())
 }
 
-/// A copy of the diverged leader's tree would be a false majority against the only correct member.
+/// A leader whose tree differs from its follower's must not send a snapshot to an empty member. The leader and the copy
+/// would then outvote the only correct member.
 #[tokio::test(flavor = "multi_thread")]
 async fn disputed_leader_sends_no_snapshot() -> TestResult {
     let mut ensemble = start(builder()?.set("snapshotSizeFactor", "0")).await?;
@@ -94,7 +95,8 @@ fn builder() -> TestResult<ProcessEnsembleBuilder> {
     Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?)
 }
 
-/// Starts an ensemble in which all members have `/value`, and none has an unconfirmed copy.
+/// Starts an ensemble in which all members have `/value`. Unless a member runs ZooKeeper, also waits until no member
+/// has the `unconfirmedCopy` file, which marks a tree from a leader's snapshot that has not been compared yet.
 async fn start(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
     let mut ensemble = builder.start()?;
     let client = ensemble.connect().await?;
@@ -114,7 +116,7 @@ async fn start(builder: ProcessEnsembleBuilder) -> TestResult<ProcessEnsemble> {
 
 /// Stops all members, corrupts member 3, and starts only members 1 and 3. Member 3 leads, because its id is higher.
 async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestResult {
-    // A member applies a transaction before it has logged it. Once they are idle, all logs reach the same zxid.
+    // A member can apply a transaction before it has logged it, so wait until every log reaches the last zxid.
     let last = ensemble.wait_until_in_sync()?;
     ensemble.wait("a log is incomplete", |ensemble| {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -130,7 +132,7 @@ async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestRes
     corrupt(ensemble.member(3))?;
     ensemble.start_members(&[1, 3])?;
     assert_eq!(ensemble.wait_until_all_serve()?, 3);
-    // Commit transactions whose digests the diverged leader has calculated.
+    // `read` opens and closes a session, which commits transactions that carry the diverged leader's digests.
     assert_eq!(read(ensemble, 1).await?, "right");
     Ok(())
 }

@@ -17,7 +17,7 @@ use menagerie_integration::harness::{four_letter, wait};
 
 const SETTINGS: [(&str, &str); 1] = [("maxSessionTimeout", "600000")];
 
-/// Runs `work` while a polite client writes to `port`, and checks that none of its writes fails.
+/// Runs `work` while another client sends one small write at a time to `port`, and checks that no such write fails.
 fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) -> TestResult<T> {
     let is_done = AtomicBool::new(false);
     let (result, writes) = thread::scope(|scope| {
@@ -61,7 +61,8 @@ fn huge_writes_on_a_follower_are_delayed_for_a_client_of_the_leader_and_complete
     })
 }
 
-/// The reads are dispatched while the znode is empty, and answered after another client has made it large.
+/// The follower accepts pipelined reads while the znode is still empty there, and answers them after another client's
+/// write has made it large. The unexpectedly large replies must all arrive.
 #[test]
 fn pipelined_reads_through_a_distant_follower_survive_a_growing_znode() -> TestResult {
     let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.start()?;

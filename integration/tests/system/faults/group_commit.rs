@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 const VOTERS: [i64; 3] = [1, 2, 3];
 const OBSERVER: i64 = 4;
 const WRITERS: usize = 8;
-/// Long enough that fsyncs dominate the time of a write even on a busy machine, which the leader requires for a trial.
+/// The delay added to each fsync. The leader tries holding proposals only if fsyncs dominate the time of a write, and
+/// this delay ensures that even on a busy machine.
 const FSYNC_DELAY: Duration = Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,10 +29,11 @@ async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> 
         let leader = ensemble.leader()?;
         (held_proposals(ensemble.member(leader))? > 0).then_some(leader)
     })?;
-    // A trial of delays lasts at least 128 writes unless it fails early, so the kill is likely to happen during one.
+    // The leader tries holding proposals for at least 128 writes, unless that trial fails early. So after 32 more
+    // writes, the kill is likely to hit a leader that still holds proposals.
     load.wait_for_more_writes(&mut ensemble, 32)?;
     ensemble.member_mut(leader).kill9()?;
-    // Each writer has at most one write in flight, so this needs a new leader.
+    // Each writer has at most one write in flight, so only a new leader can acknowledge this many more writes.
     load.wait_for_more_writes(&mut ensemble, 4 * WRITERS)?;
     let acknowledged = load.stop().await?;
 

@@ -24,7 +24,7 @@ fn three() -> io::Result<ProcessEnsembleBuilder> {
     ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)
 }
 
-/// Starts members 2 and 3 so that member 3 leads. On a slow machine, it may lose its turn to member 2.
+/// Starts members 2 and 3 so that member 3 leads. Member 2 can win on a slow machine, so this tries up to five times.
 fn elect_3(ensemble: &mut ProcessEnsemble) -> TestResult {
     for _ in 0..5 {
         ensemble.start_members(&[2, 3])?;
@@ -75,8 +75,9 @@ fn leader_among(ensemble: &ProcessEnsemble, ids: &[i64]) -> TestResult<i64> {
     Ok(wait::for_value(INIT_LIMIT, find)?.ok_or_else(|| format!("no leader\n{}", ensemble.log_tails()))?)
 }
 
-/// Writes faster than the link to `learner` allows, until that member closes its client's connection. No read may miss
-/// a write that was acknowledged `syncLimit` earlier. Returns the number of writes.
+/// Writes faster than the slowed link to `learner` allows, until that member closes its client's connection. Returns
+/// the number of writes. Fails if a read on `learner` misses a write that was acknowledged more than `syncLimit`
+/// earlier.
 fn outrun(ensemble: &ProcessEnsemble, learner: i64, proxy: &QuorumPortProxy) -> TestResult<usize> {
     let (mut writer, mut reader) = (session(ensemble, 3)?, session(ensemble, learner)?);
     create(&mut writer)?;
@@ -149,8 +150,8 @@ fn lagging_zookeeper_follower_is_disconnected() -> TestResult {
     Ok(())
 }
 
-/// Regression test: pings and the answers to probes waited behind four megabytes of proposals, so a burst of writes
-/// made healthy members stop serving.
+/// Regression test: the leader's pings and its answers to the learners' lag probes waited behind four megabytes of
+/// proposals, so a burst of writes made healthy members stop serving.
 #[test]
 fn burst_of_writes_over_slow_links_stops_no_member() -> TestResult {
     let mut ensemble = three()?.set("syncLimit", "16").set("maxSessionTimeout", "60000").prepare()?;
@@ -190,7 +191,8 @@ fn deposed_leader_does_not_answer_sync() -> TestResult {
     Ok(())
 }
 
-/// In this ensemble, every confirmation needs the reply of a ZooKeeper follower.
+/// Before it answers a `sync`, a Menagerie leader confirms with a quorum that it still leads. Here its only running
+/// follower is a ZooKeeper server, so each confirmation needs ZooKeeper's reply.
 #[test]
 fn zookeeper_follower_confirms_syncs() -> TestResult {
     let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
@@ -221,7 +223,8 @@ fn best_candidate_with_a_closed_quorum_port_is_passed_over() -> TestResult {
     Ok(())
 }
 
-/// Only member 2 can lead, and only member 3 has the latest acknowledged writes.
+/// Checks that member 2, the only member that can gather a quorum, copies the latest acknowledged writes from member 3
+/// and then leads. `plan` is the text by which member 3's log output must name the kind of sync.
 fn check_history_copy(builder: ProcessEnsembleBuilder, plan: &str) -> TestResult {
     let mut ensemble = builder.prepare()?;
     let proxy = QuorumPortProxy::insert(&ensemble, 2, 3)?;
@@ -265,7 +268,8 @@ fn members_vote_over_a_connection_from_the_smaller_id() -> TestResult {
     leader_among(&ensemble, &[1, 3]).map(drop)
 }
 
-/// Regression test: the two remaining members waited for `initLimit`.
+/// Regression test: if the only follower that had voted for a new leader died, the two remaining members waited for
+/// `initLimit`.
 #[test]
 fn new_leader_does_not_wait_for_its_dead_voter() -> TestResult {
     let mut ensemble = three()?.set("initLimit", "600").prepare()?;
@@ -280,7 +284,8 @@ fn new_leader_does_not_wait_for_its_dead_voter() -> TestResult {
     leader_among(&ensemble, &[2, 3]).map(drop)
 }
 
-/// Regression test: once its disk backlog was full, a leader with slow fsyncs made every write wait for them.
+/// Regression test: once its queue of pending disk writes was full, a leader with slow fsyncs made every client write
+/// wait for the leader's fsyncs.
 #[test]
 fn leader_with_slow_fsyncs_commits_on_its_followers_and_then_hands_over() -> TestResult {
     let mut ensemble = three()?.set("syncLimit", "600").prepare()?;

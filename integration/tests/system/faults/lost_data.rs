@@ -15,7 +15,7 @@ use menagerie_integration::harness::{http, offline, requirement};
 
 use super::damaged_members::{BEYOND_DIFF_WINDOW, connect, count, create_znodes, written_len};
 
-/// The number of znodes created in each epoch.
+/// The number of znodes that `lagging_ensemble` creates in each epoch.
 const BATCH: usize = 20;
 /// The text by which a member reports that member 1 has no vote.
 const NO_VOTE: &str = "members [1] may have lost acknowledged writes";
@@ -71,7 +71,8 @@ async fn member_with_a_zeroed_block_heals() -> TestResult {
     check_heals(|files| edit(files.newest_log(), |bytes, _| bytes[4096..8192].fill(0))).await
 }
 
-/// The watermarks are removed too, as if a power failure had kept them from reaching the disk.
+/// Also removes the `watermarks` file, which records how far the log was durable, as if a power failure had kept that
+/// file from reaching the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_flipped_bit_in_its_last_record_heals() -> TestResult {
     check_heals(|files| {
@@ -81,12 +82,14 @@ async fn member_with_a_flipped_bit_in_its_last_record_heals() -> TestResult {
     .await
 }
 
-/// Damages member 1 while member 2 lags and member 3, which has the only other copy of the last writes, is down.
+/// Applies `damage` to member 1's files while member 2 lags and member 3, which has the only other copy of the last
+/// writes, is down. Checks that member 1 has no vote until member 3 returns, and then recovers all writes and keeps its
+/// damaged files.
 async fn check_heals(damage: impl FnOnce(&MemberFiles) -> TestResult) -> TestResult {
     let (mut ensemble, client) = lagging_ensemble(three()?).await?;
     damage(&MemberFiles::of(&ensemble, 1)?)?;
     let damaged = MemberFiles::of(&ensemble, 1)?;
-    // The snapshot of the empty tree alone is not worth keeping.
+    // The member must keep all its remaining files, except `snapshot.0` (the empty tree) if no log remains.
     let snapshots = damaged.snapshots.iter().filter(|path| !path.ends_with("snapshot.0") || !damaged.logs.is_empty());
     let contents = snapshots.chain(&damaged.logs).map(fs::read).collect::<Result<Vec<_>, _>>()?;
     ensemble.start_members(&[1, 2])?;
@@ -132,7 +135,7 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     assert_eq!(ensemble.wait_until_all_serve()?, 2);
     let client = ensemble.connect_to(&[1, 2]).await?;
     create_znodes(&client, 1).await?;
-    // With this record, member 3 might know that the lost writes were committed, and would then refuse the leader.
+    // With its `committedZxid` file, member 3 might know that the lost writes were committed, and refuse the leader.
     let _ = fs::remove_file(ensemble.member(3).version_dir().join("committedZxid"));
     ensemble.rejoin(3)?;
     ensemble.wait_until_consistent()?;
@@ -161,7 +164,8 @@ async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so
     Ok(())
 }
 
-/// The standalone server has epoch files, as it does after a restore.
+/// A standalone server that has epoch files, as it does after a restore, must be able to join an ensemble after
+/// `menagerie accept-loss`.
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_can_become_a_member_after_an_accepted_loss() -> TestResult {
     let mut ensemble = three()?.prepare()?;
@@ -244,7 +248,7 @@ async fn leader_without_an_old_log_sends_no_incomplete_history() -> TestResult {
     Ok(())
 }
 
-/// The damage is found while the member runs, when the leader asks it to truncate an uncommitted write.
+/// A running member finds that its snapshots are missing when the leader asks it to truncate an uncommitted write.
 #[tokio::test(flavor = "multi_thread")]
 async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     let mut ensemble = three()?.start()?;
@@ -321,7 +325,8 @@ fn three() -> TestResult<ProcessEnsembleBuilder> {
     Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?)
 }
 
-/// Returns a stopped ensemble with one log for each of four epochs, of which member 2 lacks the last.
+/// Returns a stopped ensemble and its client. Members 1 and 3 have one log for each of four epochs, and member 2 lacks
+/// the last epoch.
 async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(ProcessEnsemble, Client)> {
     let mut ensemble = builder.set("preAllocSize", "64").prepare()?;
     for member in ensemble.members() {
@@ -333,7 +338,7 @@ async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(Proces
     for next in [&[1, 2, 3][..], &[1, 2, 3], &[1, 3], &[]] {
         create_znodes(&client, BATCH).await?;
         let last = ensemble.wait_until_in_sync()?;
-        // A follower applies committed transactions before its own log has them.
+        // A follower can apply a committed transaction before its own log has it, so wait for the logs.
         let is_logged = |it: &ProcessEnsemble, id| MemberFiles::of(it, id).is_ok_and(|files| files.has_logged(last));
         ensemble.wait("not logged", |it| it.running().all(|member| is_logged(it, member.spec().id)).then_some(()))?;
         ensemble.kill_members(&[1, 2, 3])?;
@@ -390,7 +395,7 @@ impl MemberFiles {
         fs::read(self.newest_log()).is_ok_and(|bytes| bytes.windows(8).any(|eight| eight == zxid.0.to_be_bytes()))
     }
 
-    /// Returns the files in the subdirectories of both directories.
+    /// Returns the files that the member has moved aside, into subdirectories of its snapshot and log directories.
     fn kept_files(&self) -> TestResult<Vec<PathBuf>> {
         let mut kept = Vec::new();
         for entry in fs::read_dir(&self.snap_dir)?.chain(fs::read_dir(&self.log_dir)?) {

@@ -13,7 +13,7 @@ use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::writer::WriterGroup;
 use menagerie_integration::harness::{offline, wait};
 
-/// Time allowed for a pass and a repair of a few kilobytes.
+/// Time allowed for the server to scrub a few kilobytes of files and repair them.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 const ZNODES: usize = 20;
 
@@ -27,7 +27,8 @@ async fn flipped_bit_in_the_open_log_is_repaired() -> TestResult {
     Ok(())
 }
 
-/// The server is idle, so the second new snapshot gets the name of the damaged one.
+/// Damages a snapshot, and then the one that replaces it. The server is idle, so the second repair writes a snapshot
+/// with the same name as the damaged file.
 #[tokio::test(flavor = "multi_thread")]
 async fn flipped_bit_in_the_only_snapshot_is_repaired() -> TestResult {
     let mut ensemble = start(1).await?;
@@ -41,7 +42,7 @@ async fn flipped_bit_in_the_only_snapshot_is_repaired() -> TestResult {
     Ok(())
 }
 
-/// The next log file starts a new epoch, so the remaining zxids show no gap.
+/// Scrubbing must notice a deleted log even if the next log starts a new epoch, so that the zxids show no gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_log_of_an_earlier_epoch_is_repaired_without_a_leader_snapshot() -> TestResult {
     let mut ensemble = start(3).await?;

@@ -1,4 +1,4 @@
-//! Small runs of `harness task-chaos` and `harness task-rate`, and proof that the former's checks can fail.
+//! Small runs of `harness task-chaos` and `harness task-rate`, and tests that the checks of `task-chaos` can fail.
 
 use std::process::{Command, Stdio};
 
@@ -8,7 +8,7 @@ use menagerie_integration::faults::tasks::journal::{TaskChaosJournalEntry, TaskO
 use menagerie_integration::harness::process::combined_output;
 
 fn harness(arguments: &str) -> TestResult<String> {
-    // A failed run keeps its files, so give it a folder that is deleted here.
+    // A failed run leaves its files in `TMPDIR`, so point that at a folder that is deleted when this function returns.
     let folder = tempfile::tempdir()?;
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
     let printed =
@@ -82,7 +82,7 @@ fn each_interruption_allows_one_more_start() {
     }
 }
 
-/// Only the counted targets are checked here, because times depend on the machine.
+/// Checks only the targets for requests and bytes per task, because rates and latencies depend on the machine.
 #[test]
 fn cost_per_task_meets_its_targets() -> TestResult {
     let printed = harness("task-rate --no-celery --backlogs 2000 --rounds 1 --idle-tasks 3")?;

@@ -19,8 +19,8 @@ const ZNODES: usize = 50;
 /// A number of transactions that exceeds the in-memory history from which a leader syncs learners with a DIFF.
 const BEYOND_DIFF_WINDOW: usize = 600;
 
-/// Regression test: the two new members elected a leader, and the old server silently deleted its log. The test also
-/// follows the book's procedure for going from standalone to an ensemble.
+/// Regression test: two empty members that were added to a standalone server elected a leader, and the old server
+/// silently deleted its log. The test also follows the book's procedure for going from standalone to an ensemble.
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_refuses_two_empty_members_until_they_have_its_data() -> TestResult {
     let mut ensemble = three()?.prepare()?;
@@ -65,7 +65,8 @@ async fn member_refuses_two_wiped_members_whatever_their_zxid() -> TestResult {
     assert_copy_repairs(&mut ensemble).await
 }
 
-/// The other members were rolled back to an earlier copy of the same history, and have moved on to a later epoch.
+/// Members 2 and 3 are rolled back to an earlier copy of the same history, and then move on to a later epoch. Member 1
+/// has committed transactions that they lack, so it must refuse their leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_refuses_a_leader_that_was_rolled_back() -> TestResult {
     let (mut ensemble, old) = (three()?.start()?, tempfile::tempdir()?);
@@ -99,7 +100,8 @@ async fn snapshot_sync_moves_the_old_files_aside_and_keeps_only_superseded_ones_
         ensemble.wait_until_in_sync()?;
         ensemble.member_mut(id).terminate()?;
         let logs = read_logs(&version_dir)?;
-        // Without this file, as after ZooKeeper, the member cannot know whether the leader supersedes its log.
+        // ZooKeeper writes no `committedZxid` file. Without it, the member cannot know whether the leader's snapshot
+        // supersedes its log, so it must keep the old files permanently.
         let is_permanent = round == 0;
         if is_permanent {
             let _ = fs::remove_file(version_dir.join("committedZxid"));

@@ -149,7 +149,7 @@ async fn watches(mut server: ServerProcess) -> TestResult {
     client.create("/a", "", CreateMode::Persistent).await?;
     let mut node = client.watch("/a", AddWatchMode::Persistent).await?;
     let mut recursive = client.watch("/a", AddWatchMode::PersistentRecursive).await?;
-    // The server keeps one mode per path and session, so the later `addWatch` wins. Both streams receive the event.
+    // Both streams receive the event, although ZooKeeper 3.8 keeps only one watch mode per path and session.
     client.set_data("/a", "1", Version::Any).await?;
     for watch in [&mut node, &mut recursive] {
         assert_eq!(watch.next().await.map(|event| event.kind), Some(EventKind::NodeDataChanged));

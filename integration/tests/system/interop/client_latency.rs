@@ -55,7 +55,8 @@ fn c_client_never_stalls() -> TestResult {
     Ok(())
 }
 
-/// Pipelines reads whose replies are small, or larger than the server encrypts at once.
+/// No TLS record may contain parts of two replies. The test pipelines reads with small replies and reads whose replies
+/// span several records.
 #[test]
 fn each_message_starts_a_tls_record() -> TestResult {
     let secured = start()?;
@@ -92,7 +93,8 @@ fn assert_fast(transport: &str, lines: &[String]) -> TestResult {
     Ok(())
 }
 
-/// Decrypts one record at a time until a message is complete, and returns its size. The message must end with a record.
+/// Decrypts one TLS record at a time until a message is complete, and returns its size. Panics if the last record also
+/// contains a part of the next message.
 fn receive_message(stream: &mut StreamOwned<ClientConnection, TcpStream>) -> TestResult<usize> {
     let mut message = Vec::<u8>::new();
     while frame::split(&message).next().is_none() {

@@ -45,7 +45,7 @@ impl CuratorFixture {
         Ok(self.java.send_line(line)?)
     }
 
-    /// Waits for the result of the command that was started with `verb_and_path`.
+    /// Waits for the Curator process to print the result of the command that starts with `verb_and_path`.
     fn result(&mut self, verb_and_path: &str) -> TestResult<String> {
         block_in_place(|| {
             self.java.expect(&format!("{verb_and_path}: "))?;

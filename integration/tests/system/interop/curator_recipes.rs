@@ -4,9 +4,9 @@
 //! Each process appends its actions to a shared journal, one line per append. The tests check the recipe's guarantees
 //! against that journal.
 //!
-//! A normal test run is short. `just curator` runs the long version, which takes minutes; `MENAGERIE_HANDOVERS` sets
-//! its number of handovers between the two libraries (default 60). `MENAGERIE_TEST_CONNECT=host:port` selects a running
-//! server instead of starting Menagerie.
+//! A normal test run is short. `just curator` runs the long version, which takes minutes. `MENAGERIE_HANDOVERS` sets
+//! its number of handovers between the two libraries: 60 if unset, and 1,000 by default in `just curator`.
+//! `MENAGERIE_TEST_CONNECT=host:port` selects a running server instead of starting Menagerie.
 
 use std::path::Path;
 

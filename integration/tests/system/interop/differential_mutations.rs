@@ -1,5 +1,5 @@
-//! Mutation tests for the differential suite. A proxy in front of a Menagerie server alters one field of a reply, and
-//! the scripted or random steps must detect it.
+//! Mutation tests for the differential suite. A proxy in front of a Menagerie server alters one field of a reply, or
+//! alters, drops or delays a watch event. The scripted or random steps must detect the change.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use menagerie_integration::interop::differential::step::DifferentialScript;
 use menagerie_integration::interop::differential::{fuzz, parse};
 use menagerie_integration::interop::mutating_proxy::{self, FrameMutation};
 
-/// Offset of a reply's xid in a frame, after the length prefix. `ZXID`, `ERR` and `BODY` are the offsets of the
+/// Offset of a reply's xid in a frame without its length prefix. `ZXID`, `ERR` and `BODY` are the offsets of the
 /// following fields.
 const XID: usize = 0;
 const ZXID: usize = 4;

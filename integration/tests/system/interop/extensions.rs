@@ -135,7 +135,7 @@ fn extensions_do_not_reveal_identity_records() -> TestResult {
     let mut connection = RawConnection::with_session(server.port(), 40_000)?;
     let auth = AuthPacket { kind: 0, scheme: "digest".to_owned(), auth: Some("alice:secret".into()) };
     connection.request(xid::AUTH, OpCode::Auth, &auth)?;
-    // The record precedes the session's first write.
+    // The server records the session's identity below `/zookeeper/sessions` before the session's first write.
     multi(&mut connection, vec![create("/d")])?;
 
     let mut record = BytesMut::from(&read("/zookeeper").to_bytes()[..]);
@@ -156,8 +156,8 @@ fn extensions_do_not_reveal_identity_records() -> TestResult {
     Ok(())
 }
 
-/// Regression test: each parent of an uncommitted znode caused a scan of all uncommitted changes. That used up the
-/// budget, so a small subtree failed with `NOTEMPTY`.
+/// Regression test: a recursive delete scanned all uncommitted changes once for each parent of an uncommitted znode.
+/// That used up its work budget, so deleting a small subtree failed with `NOTEMPTY`.
 #[test]
 fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
     let server = ServerProcess::start(ServerSoftware::menagerie()?)?;

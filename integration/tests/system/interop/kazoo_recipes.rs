@@ -65,7 +65,8 @@ async fn wait_for_reaping(client: &Client) -> TestResult {
     Ok(())
 }
 
-/// Kazoo creates a queue's parent znodes only once, so they must not be reaped when Menagerie has created or used them.
+/// Kazoo creates a queue's parent znodes only once, so the server must not reap them after Menagerie has created or
+/// used them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult {
     const ITEMS: usize = 40;
@@ -134,7 +135,8 @@ async fn kazoo_plain_queue_shares_items_and_priorities() -> TestResult {
     Ok(())
 }
 
-/// Kazoo creates a lock's parent znode only once, so it must not be reaped when Menagerie has created or used it.
+/// Kazoo creates a lock's parent znode only once, so the server must not reap that znode after Menagerie has created or
+/// used it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kazoo_lock_excludes_menagerie_even_after_being_idle() -> TestResult {
     const ROUNDS: usize = 25;

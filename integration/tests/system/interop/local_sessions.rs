@@ -17,7 +17,7 @@ use menagerie_integration::harness::software::ServerSoftware;
 
 const SESSION_MS: i32 = 60_000;
 
-/// Regression test: the setting was ignored, so every session was global.
+/// Regression test: `localSessionsEnabled` was ignored, so every session was global.
 #[test]
 fn local_sessions_work_on_leaders_followers_and_observers() -> TestResult {
     for upgrading in [true, false] {
@@ -51,8 +51,8 @@ fn with_local_sessions(builder: ProcessEnsembleBuilder, upgrading: bool) -> Proc
     builder.set("localSessionsEnabled", "true").set("localSessionsUpgradingEnabled", &upgrading.to_string())
 }
 
-/// Runs the checks while one more local session pings each member, because a ZooKeeper member sometimes delays a commit
-/// until its next request arrives.
+/// Runs `check_session_life_cycles` while an extra local session pings each member, because a ZooKeeper member
+/// sometimes delays a commit until its next request arrives.
 fn check_every_member(ensemble: &mut ProcessEnsemble, upgrading: bool) -> TestResult {
     let mut pinging = Vec::new();
     for member in ensemble.members() {

@@ -70,7 +70,8 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     writing.spawn(keep_writing(Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?));
     for (args, runs_menagerie) in [(vec!["--apply", "--json"], true), (vec!["--apply", "--json", "--back"], false)] {
         block_in_place(|| host.wait_until_responsive(3))?;
-        // Before the rollback, this session gets a password that ZooKeeper cannot check.
+        // In the `--back` round, Menagerie gives this session a password that ZooKeeper cannot check. The session must
+        // survive the migration anyway.
         let recent = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
         let recent_path = format!("/recent-{runs_menagerie}");
         recent.create(&recent_path, "", CreateMode::Ephemeral).await?;

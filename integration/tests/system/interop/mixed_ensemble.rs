@@ -34,7 +34,7 @@ const SETTINGS: [(&str, &str); 7] = [
     ("forceSync", "no"),
 ];
 
-/// Additional settings for local sessions. The scripts create ephemeral znodes, so they need upgrading.
+/// Additional settings for local sessions. The scripts create ephemeral znodes, so sessions must be upgradable.
 const LOCAL_SESSIONS: [(&str, &str); 2] = [("localSessionsEnabled", "true"), ("localSessionsUpgradingEnabled", "true")];
 
 /// Cached baseline transcripts from ensembles that have only ZooKeeper members. The first entry is recorded through a

@@ -9,7 +9,7 @@ use menagerie_integration::harness::walk::{read_tree, restart_and_compare};
 use menagerie_integration::{LONG_SESSION, TestResult};
 
 /// Server settings. A low `snapCount` produces snapshots and several log files in a small test, and TTL znodes must be
-/// enabled explicitly. ZooKeeper can resume only sessions with its own passwords.
+/// enabled explicitly. `session.zookeeperPasswords` lets ZooKeeper resume the sessions that Menagerie opened.
 const SETTINGS: &[(&str, &str)] = &[
     ("snapCount", "60"),
     ("maxSessionTimeout", "60000"),

@@ -196,7 +196,7 @@ fn authentication_schemes_match_zookeeper() -> TestResult {
 
 #[test]
 fn enforced_auth_rejects_unauthenticated_clients() -> TestResult {
-    // Recording the session's identity would use zxids that ZooKeeper does not use.
+    // Turn `session.bindIdentity` off: it adds a transaction, so the zxids would differ from ZooKeeper's.
     let settings =
         [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest"), ("session.bindIdentity", "false")];
     let lines = compare(&settings, |steps| {
@@ -299,7 +299,8 @@ fn run_every_op(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
 }
 
 /// The same requests must produce transaction logs of the same length on both servers, with digests and
-/// `closeSessionTxn` on or off. An unguessable session password would lengthen `createSession`.
+/// `closeSessionTxn` on or off. The test sets `session.zookeeperPasswords`, because Menagerie would otherwise add a
+/// password to each `createSession` transaction.
 #[test]
 fn transaction_logs_have_the_same_size_as_zookeepers() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };

@@ -297,7 +297,7 @@ fn normalize(printed: &str, events: &mut Vec<String>) -> String {
     lines.join("\n")
 }
 
-/// Masks the zxids, session ids and timestamps in a line.
+/// Masks the zxids, session ids and timestamps in a line of a `Stat`. If the line is a list of paths, sorts it.
 fn mask_numbers(line: &str) -> String {
     let Some((name, value)) = line.split_once(" = ") else { return sort_paths(line) };
     let blanked = match name {

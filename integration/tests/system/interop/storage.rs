@@ -180,7 +180,7 @@ fn check_files(data_dir: &Path, count: usize) -> TestResult<String> {
     digests.dedup();
     let [Value::String(digest)] = digests[..] else { return Err(format!("{snapshots:?}").into()) };
     let oldest = snapshots.first().ok_or("no snapshot")?;
-    // Failed operations have a zxid but no digest, so not every transaction is compared.
+    // An error transaction has a zxid but no digest, so allow for some transactions that are not compared.
     assert!(oldest["digestsCompared"].as_u64() > Some(txns * 9 / 10), "{oldest}");
     let wrong: Vec<&Value> = snapshots.iter().filter(|found| found["ok"] != true).collect();
     assert!(wrong.is_empty(), "{wrong:?} {}", output.stderr);
@@ -207,8 +207,8 @@ fn rebuild_snapshot(software: &ServerSoftware, data_dir: &Path, snap_count: &str
     Ok(RebuiltSnapshot { _server: server, file, digest })
 }
 
-/// Creates `count` znodes below `top`, in multis of `BATCH` creates. Each batch also adds container and TTL znodes, an
-/// ACL change, a delete and a failed multi.
+/// Creates `count` znodes (rounded down to whole batches) below `top`, in multis of `BATCH` creates. Each batch also
+/// adds container and TTL znodes, an ACL change, a delete and a failed multi.
 async fn write(client: &Client, top: &str, count: usize) -> TestResult {
     client.add_auth("digest", "super:test").await?;
     client.create(top, "", CreateMode::Persistent).await?;

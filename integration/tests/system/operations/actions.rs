@@ -33,7 +33,8 @@ fn limit(identity: &str, per_second: u32) -> OperatorAction {
     OperatorAction::SetRateLimit { identity: identity.to_owned(), per_second }
 }
 
-/// Opens a session on member `on` that owns a znode, and ends it through member `via`.
+/// Opens a session with an ephemeral znode on member `on`, ends it with an operator action through member `via`, and
+/// checks that the session and the znode are gone.
 async fn end_session(ensemble: &ProcessEnsemble, on: i64, via: i64) -> TestResult {
     let hosts = ensemble.connect_string_of(&[on]);
     let holder = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).single_session().connect().await?;
@@ -47,7 +48,8 @@ async fn end_session(ensemble: &ProcessEnsemble, on: i64, via: i64) -> TestResul
     Ok(())
 }
 
-/// Moves the leader to `to` through member `via`. Repeats the action while a slow machine makes `to` lag.
+/// Moves the leadership to member `to` through member `via`. Tries up to five times, because `to` may lag on a slow
+/// machine.
 async fn move_leader(ensemble: &mut ProcessEnsemble, via: i64, to: i64) -> TestResult {
     let mut outcome = String::new();
     for _ in 0..5 {
@@ -89,7 +91,7 @@ async fn local_session_ends_on_its_own_member() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_moves_to_the_named_member_only_if_that_can_lead() -> TestResult {
     let mut ensemble = http::three_members()?.0.start()?;
-    // The request goes to the old leader, to the successor, and to the third member.
+    // The three rounds send the request to the old leader, to the successor, and to the third member.
     for offset in 0..3 {
         let leader = ensemble.wait_until_all_serve()?;
         move_leader(&mut ensemble, (leader + offset - 1) % 3 + 1, leader % 3 + 1).await?;
@@ -111,8 +113,8 @@ async fn leader_moves_to_the_named_member_only_if_that_can_lead() -> TestResult 
     Ok(())
 }
 
-/// Regression test: the reply blamed the successor and said that the leader was unchanged, although the leader could
-/// still perform the move.
+/// Regression test: if the leader did not answer a `MoveLeader` request, the reply blamed the successor and said that
+/// the leader was unchanged, although the leader could still perform the move.
 #[tokio::test(flavor = "multi_thread")]
 async fn move_that_the_leader_does_not_answer_has_an_unknown_outcome() -> TestResult {
     // The followers must keep following the paused leader for longer than the action waits.

@@ -120,8 +120,8 @@ async fn http_restore_is_durable_when_it_returns() -> TestResult {
     Ok(())
 }
 
-/// Regression test: while the file was sent to the second member, the first one restarted, rejoined the old leader and
-/// was overwritten.
+/// Regression test: while the backup was sent to the second member, the first one restarted and rejoined the old
+/// leader, which overwrote its restored data.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_restores_a_running_ensemble_from_50_mb() -> TestResult {
     let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
@@ -170,7 +170,8 @@ async fn restore_of_some_members_is_refused_or_visible() -> TestResult {
         assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
     }
 
-    // The command is killed after its first commit. The old and the restored history must not overwrite each other.
+    // Simulate a `menagerie restore` that is killed after it has committed the restore on only one member. The old and
+    // the restored history must not overwrite each other.
     ensemble.wait_until_in_sync()?;
     let zxid = &upload(ports[0], "?step=stage", &bytes)?.json()["new_zxid"];
     assert_eq!(upload(ports[0], &format!("?step=commit&zxid={zxid}"), &[])?.status, 200);
@@ -206,7 +207,7 @@ async fn restore_repairs_members_with_damaged_epoch_files() -> TestResult {
     Ok(())
 }
 
-/// Regression test: Ctrl-C left the temporary file behind.
+/// Regression test: interrupting `menagerie backup` with Ctrl-C left its temporary file behind.
 #[test]
 fn interrupted_backup_leaves_no_file() -> TestResult {
     let (home, listener) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);

@@ -92,7 +92,7 @@ fn metrics_provider_port_serves_no_commands() -> TestResult {
     Ok(())
 }
 
-/// Regression test: idle connections silenced `/livez`.
+/// Regression test: idle connections used up `admin.maxConnections`, so `/livez` got no answer.
 #[test]
 fn idle_connections_give_way_to_a_probe() -> TestResult {
     let (_server, http) = http::server(&[("admin.maxConnections", "8"), ("admin.idleTimeout", "600000")])?;

@@ -91,7 +91,8 @@ fn eager_acl_check_rejects_a_write_without_a_transaction() -> TestResult {
     Ok(())
 }
 
-/// The budget of 1 KiB fits three watches. The test connects from loopback, as a sidecar proxy does.
+/// The watch limit applies per connection if the client's address is in `proxyAddresses`, and otherwise per address.
+/// The limit of 1 KiB fits three watches. The test connects from loopback, as a sidecar proxy does.
 #[test]
 fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
     for (proxies, expected) in [(None, [3, 3]), (Some("127.0.0.1"), [3, 3]), (Some("none"), [3, 0])] {
@@ -113,7 +114,7 @@ fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
     Ok(())
 }
 
-/// Each role has its own CA, and certificates that are valid only for that role.
+/// The TLS server role and the TLS client role each have their own CA, and a certificate valid only for that role.
 #[test]
 fn members_connect_with_a_separate_client_certificate() -> TestResult {
     let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("sslQuorum", "true");

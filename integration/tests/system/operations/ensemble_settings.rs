@@ -1,5 +1,5 @@
-//! Tests settings that only take effect in a running ensemble: `readonlymode.enabled`, `standaloneEnabled`,
-//! `leaderServes`, `quorumListenOnAllIPs` and `jute.maxbuffer`.
+//! Tests settings in a running ensemble: `readonlymode.enabled`, `standaloneEnabled`, `leaderServes`,
+//! `quorumListenOnAllIPs`, `jute.maxbuffer` and `dynamicConfigFile`.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -45,10 +45,11 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
     list.as_array().into_iter().flatten().map(|entry| entry[name].as_str().unwrap_or_default()).collect()
 }
 
-/// Plants `incident`, and waits until both tools name it. Prints the times, which a slow machine must not fail on.
+/// Plants `incident`, and waits until `menagerie top` and the console both name its cause. The detection times are only
+/// printed, so that a slow machine does not fail the test.
 fn check_incident(incident: Incident, kind: &str, title: &str, details: &[&str]) -> TestResult {
     let mut scene = IncidentFixture::start()?;
-    // Fill the five-second window with normal load, which the incident then has to outweigh.
+    // Fill the activity report's five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
     let healthy = top_json(scene.top()?)?;
     // The machine that runs the test may really be slow, or its disk full.

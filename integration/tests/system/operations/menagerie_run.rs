@@ -23,7 +23,8 @@ await() { until [ -e "$1" ]; do sleep 0.05; done; }
 gone() { while grep -qs '^State:.[^Z]' "/proc/$1/status"; do sleep 0.05; done; }
 "#;
 
-/// Runs `script` with bash in an empty directory, with both programs on its path, and checks its standard output.
+/// Runs `script` with bash in an empty directory, with `menagerie` and `menagerie-run` on its `PATH`, and checks its
+/// standard output.
 fn check_script(hosts: &str, script: &str, expected: &str) -> TestResult {
     let directory = tempfile::tempdir()?;
     let (bin, work) = (directory.path().join("bin"), directory.path().join("work"));
@@ -46,14 +47,14 @@ fn check_script(hosts: &str, script: &str, expected: &str) -> TestResult {
     Ok(())
 }
 
-/// Runs `script` against a new server, whose process id is in `$SERVER`.
+/// Runs `script` against a new server, whose process id is in `$SERVER`, and checks its standard output.
 fn check(script: &str, expected: &str) -> TestResult {
     let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
     let pid = server.pid().ok_or("the server is not running")?;
     check_script(&server.connect_string(), &format!("SERVER={pid}{HELPERS}{script}"), expected)
 }
 
-/// Runs each `bash` block of the tutorial, and compares its output with the `text` block that follows it.
+/// Runs each `bash` block in the book's recipe pages, and compares its output with the `text` block that follows it.
 fn check_transcripts(software: ServerSoftware) -> TestResult {
     let server = ServerProcess::start(software)?;
     let mut count = 0;
@@ -156,7 +157,7 @@ fn process_group_dies_with_the_runner_and_with_the_command() -> TestResult {
 
 #[test]
 fn process_group_that_a_script_creates_is_stopped_too() -> TestResult {
-    // `timeout` moves to a process group of its own, where it used to outlive the lock.
+    // Regression test: `timeout` moves to a process group of its own, so it kept running after the lock was released.
     let script = r#"
         echo 'trap "true >term; exit" TERM; echo $$ >new; mv new pid; for i in $(seq 999); do sleep 0.2; done' >inner
         for signal in KILL TERM; do
@@ -168,7 +169,8 @@ fn process_group_that_a_script_creates_is_stopped_too() -> TestResult {
 
 #[test]
 fn watchdog_does_not_match_the_runners_name() -> TestResult {
-    // `pkill -9 -f menagerie-run` killed the watchdog too, so the command ran on. The watchdog leads the group.
+    // Regression test: `pkill -9 -f menagerie-run` also killed the watchdog process, so the command kept running. The
+    // script finds the watchdog as the leader of the command's process group.
     let script = r#"
         menagerie-run lock /x -- sh -c 'grep -c menagerie-run /proc/$(cut -d" " -f5 /proc/$$/stat)/cmdline'"#;
     check(script, "0\n")
@@ -176,8 +178,8 @@ fn watchdog_does_not_match_the_runners_name() -> TestResult {
 
 #[test]
 fn output_that_passes_through_a_child_is_not_lost() -> TestResult {
-    // The command's children were killed as soon as it exited, before they had written its output.
-    // They get two seconds, which a stalled machine can exceed, whereas the bug loses the output in every attempt.
+    // Regression test: the command's children were killed as soon as it exited, before they had written its output.
+    // They now get two seconds. A stalled machine can exceed that, so the script retries; the bug fails every attempt.
     let script = r"
         for attempt in $(seq 10); do
             menagerie-run lock /x -- bash -c 'exec > >(sleep 0.5; exec cat); echo complete' | grep . && break
@@ -187,7 +189,7 @@ fn output_that_passes_through_a_child_is_not_lost() -> TestResult {
 
 #[test]
 fn sigint_aborts_the_calling_script() -> TestResult {
-    // The runner exited with 130 instead of dying of the signal, so bash continued with the next line.
+    // Regression test: `menagerie-run` exited with 130 instead of dying of SIGINT, so bash continued the script.
     let script = r"
         echo 'kill -INT $1 $PPID; while :; do sleep 0.05; done' >ctrl-c
         env --default-signal=INT bash -c 'menagerie-run lock /x -- sh ctrl-c $$; echo continued'; echo $?";
@@ -196,7 +198,8 @@ fn sigint_aborts_the_calling_script() -> TestResult {
 
 #[test]
 fn terminal_signals_do_not_suspend_the_runner() -> TestResult {
-    // A pager in a background pipeline suspended the runner, while the command ran on without the lock.
+    // Regression test: a pager in a background pipeline suspended `menagerie-run`, and the command kept running without
+    // the lock.
     let script = r"
         env --default-signal menagerie-run lock /x -- sh -c '
             kill -TTIN $PPID; kill -TTOU $PPID; kill -TSTP $PPID'; echo $?";
@@ -205,7 +208,7 @@ fn terminal_signals_do_not_suspend_the_runner() -> TestResult {
 
 #[test]
 fn task_is_kept_if_its_output_cannot_be_written() -> TestResult {
-    // `result` began to delete a task before it had printed the output.
+    // Regression test: `menagerie-run result` began to delete a task before it had printed the output.
     let script = r"
         menagerie-run master &
         menagerie-run worker copy -- cat &
@@ -248,7 +251,7 @@ fn cancelling_a_task_kills_its_command() -> TestResult {
 
 #[test]
 fn lock_with_and_without_a_limit_refuse_each_other() -> TestResult {
-    // Both commands ran at once.
+    // Regression test: commands that locked the same path with and without `--limit` ran at the same time.
     let script = r"
         menagerie-run lock /a -- menagerie-run lock /a --limit 1 -n -- echo both; echo $?
         menagerie-run lock /b --limit 1 -- menagerie-run lock /b -n -- echo both; echo $?
@@ -273,7 +276,8 @@ fn submit_says_why_it_is_waiting() -> TestResult {
 
 #[test]
 fn timeouts_and_cancellation_send_sigterm_first() -> TestResult {
-    // The command got only SIGKILL. A timeout can precede the trap on a slow machine, so the runs repeat.
+    // Regression test: a timed-out or cancelled command got SIGKILL without a SIGTERM first. On a slow machine, a
+    // timeout can fire before the job has set its trap, so the jobs with a timeout run repeatedly.
     let script = r#"
         echo 'trap "echo bye; touch $1.term; exit" TERM; touch $1.started; while :; do sleep 0.05; done' >job
         menagerie-run cron /s '* * * * * *' --timeout 0.5 -- sh job cron >/dev/null &
@@ -289,7 +293,7 @@ fn timeouts_and_cancellation_send_sigterm_first() -> TestResult {
 
 #[test]
 fn register_waits_for_an_id_that_is_in_use() -> TestResult {
-    // The second instance replaced the first without a message.
+    // Regression test: a second instance with the same id silently replaced the first one's registration.
     let script = r#"
         listed() { menagerie cli get /services/web/a 2>/dev/null | grep -o "\"port\":$1"; }
         menagerie-run register web --id a --port 1 --no-probe -- sleep 600 &
@@ -305,7 +309,8 @@ fn register_waits_for_an_id_that_is_in_use() -> TestResult {
 
 #[test]
 fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResult {
-    // The worker failed every task. A missing interpreter shows only when the command is started.
+    // Regression test: a worker that could not start its command failed every task. The script uses a missing
+    // interpreter, which is detected only when the command is started.
     let script = r"
         echo '#!/no/such/interpreter' >broken; chmod +x broken
         menagerie-run master &

@@ -1,4 +1,5 @@
-//! Configuration, the HTTP port, backups, `harness compare` and the commands that the book shows.
+//! Configuration, operator commands, monitoring, backups, `menagerie-run`, `harness compare` and the book's
+//! transcripts.
 
 mod actions;
 mod admin_backup;

@@ -1,4 +1,4 @@
-//! Tests that the commands that write to a data directory leave its files to its owner when root runs them.
+//! Tests that files written to a data directory belong to the directory's owner, even if root runs the command.
 #![cfg(target_os = "linux")]
 
 use std::fs;
@@ -15,7 +15,8 @@ use menagerie_integration::harness::software::ServerSoftware;
 /// The user id and group id of the service in these tests.
 const SERVICE_ID: u32 = 65_534;
 
-/// Regression test: these commands created files that belonged to root, so the service could not start.
+/// Regression test: offline commands such as `menagerie restore` created files that belonged to root, so the service
+/// could not start.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_written_by_root_belong_to_the_owner_of_the_data_directory() -> TestResult {
     if !rustix::process::geteuid().is_root() {

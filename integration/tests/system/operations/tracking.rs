@@ -1,4 +1,5 @@
-//! Tests the member report on real processes: heavy hitters, access rules, lag, and the split of slow requests.
+//! Tests a member's activity report on real processes: the busiest clients and paths, access rules, learner lag, and
+//! the latency breakdown of slow requests.
 
 use std::time::{Duration, Instant};
 
@@ -162,7 +163,8 @@ async fn slow_fsync_is_reported_while_it_runs_and_logged_afterwards() -> TestRes
     let pid = server.pid().ok_or("the server has exited")?;
     let Some(_strace) = process::delay_fsyncs(pid, Duration::from_millis(1500))? else { return Ok(()) };
     let mut paths = (0..).map(|index| format!("/slow{index}"));
-    // A server may perform the first slow fsync on the thread that also answers the observer.
+    // The server may run the first slow fsync on the thread that also serves the `observer` client, so retry until a
+    // report shows an fsync in progress.
     let path = loop {
         let path = paths.next().unwrap_or_default();
         let mut write = writer.create(&path, "", CreateMode::Persistent);
@@ -256,7 +258,7 @@ async fn report_when(
     }
 }
 
-/// Waits for the slow request that created `path`, and returns its split.
+/// Waits until the report lists the create of `path` as a slow request, and returns its latency per stage.
 async fn slow_split(client: &Client, path: &str) -> TestResult<LatencySplit> {
     let find = |report: &MemberReport| report.slow_requests.iter().find(|it| it.path.as_deref() == Some(path)).cloned();
     let slow = find(&report_when(client, idle, |report| find(report).is_some()).await?).unwrap_or_default();

@@ -97,7 +97,7 @@ async fn torn_and_corrupt_log_messages_match_the_book() -> TestResult {
 
     server.kill()?;
     fs::write(&file, torn)?;
-    // A real torn write was never acknowledged, so nothing else records it.
+    // A real torn write was never acknowledged, so delete the marker files that record this write as durable.
     storage::forget_history(&RealDisk, &server.data_dir().join("version-2"))?;
     server.start_again()?;
     check_quote("internals/storage-format.md", "restored", || server.log())

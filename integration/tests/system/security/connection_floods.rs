@@ -32,7 +32,7 @@ const FLOOD_CONNECTIONS: usize = 200;
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 const SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Regression test: idle connections to the quorum ports kept an ensemble leaderless, and silenced the HTTP port.
+/// Regression test: idle connections kept an ensemble leaderless through its quorum ports, and blocked its HTTP port.
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
     let authority = CertificateAuthority::new()?;
@@ -102,7 +102,7 @@ fn server_raises_its_soft_limit_on_open_files() -> TestResult {
     Ok(())
 }
 
-/// Behind a proxy, the anonymous peer has the same address as the clients.
+/// Idle connections must be evicted for a new client even if they come from its own address, as they do behind a proxy.
 #[test]
 fn idle_connections_give_way_at_the_configured_limits() -> TestResult {
     for key in ["maxCnxns", "maxClientCnxns"] {
@@ -246,7 +246,7 @@ impl FloodedEnsemble {
         })
     }
 
-    /// Sends every probe to both survivors. No probe is retried.
+    /// Sends `ruok` and the HTTP health and metrics requests to both surviving members, without retries.
     fn probe(&self) -> TestResult {
         for &id in &self.survivors {
             assert_eq!(four_letter::send(self.ensemble.member(id).spec().client, "ruok")?, "imok");
@@ -260,7 +260,7 @@ impl FloodedEnsemble {
     }
 }
 
-/// Connects from another address than the members, the probes and the clients have.
+/// Connects to `port` from 127.0.0.9, an address that no member, probe or client uses.
 async fn connect_anonymously(port: u16) -> io::Result<tokio::net::TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from(([127, 0, 0, 9], 0)))?;

@@ -50,7 +50,8 @@ fn commands_that_change_state_need_the_whitelist_or_the_super_user() -> TestResu
     Ok(())
 }
 
-/// Regression test: a digest login that opened no page was audited as a success, and failures did not name the user.
+/// Regression test: a console login with digest credentials that gave access to no page was audited as a success, and
+/// failed logins did not name the user.
 #[test]
 fn login_that_gives_no_access_is_a_failure() -> TestResult {
     let (mut server, http) = http::server(&[HTTP_ON_NETWORK, ("audit.enable", "true")])?;

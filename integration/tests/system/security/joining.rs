@@ -39,8 +39,8 @@ async fn sasl_observer_replicates_only_while_it_is_listed() -> TestResult {
     observer_replicates_only_while_listed(builder).await
 }
 
-/// A client's certificate names the client's own address, which used to be enough to act as any member. The peer skips
-/// the election, so this tests the check on the quorum port.
+/// Regression test: a certificate for the peer's own address, such as a client's, was enough to act as any member. The
+/// test's peer skips the election, so this tests the check on the quorum port.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> TestResult {
     let authority = CertificateAuthority::new()?;
@@ -68,8 +68,8 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
     Ok(())
 }
 
-/// Regression test: a member whose line named its secure port did not start, and a TLS-only server logged that port
-/// twice.
+/// Regression test: a member did not start if its `server.N` line named its `secureClientPort` as the client port, and
+/// a TLS-only server logged that port twice.
 #[test]
 fn tls_only_server_logs_its_port_once() -> TestResult {
     let authority = CertificateAuthority::new()?;
@@ -108,13 +108,13 @@ async fn observer_replicates_only_while_listed(builder: ProcessEnsembleBuilder) 
     let knows_why = || ensemble.member(joiner).log().contains("its member list probably lacks this server");
     assert!(block_in_place(|| wait::until(TIMEOUT, knows_why)), "{}", ensemble.log_tails());
 
-    // Regression check: a line without a client port, which a TLS-only member needs, was rejected.
+    // Regression check: `reconfig` rejected a `server.N` line without a client port, which a TLS-only member needs.
     let member = ensemble.member(joiner).spec().server_value().parse()?;
     client.reconfigure(&ReconfigBuilder::incremental().join(joiner, member)).await?;
     block_in_place(|| ensemble.wait_until_serving(joiner))?;
 
     client.reconfigure(&ReconfigBuilder::incremental().leave(joiner)).await?;
-    // A removed server may pause briefly in any case, so wait until it would have reconnected.
+    // Any server may stop serving briefly after a `reconfig`, so wait until the removed one could have reconnected.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(block_in_place(|| wait::until(TIMEOUT, || is_refused(&ensemble))), "{}", ensemble.log_tails());
     Ok(())

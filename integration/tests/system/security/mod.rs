@@ -1,4 +1,4 @@
-//! TLS, SASL, Kerberos and the audit log.
+//! TLS, SASL, Kerberos, session protection, console access, connection floods, file modes and the audit log.
 
 mod audit;
 mod certificate_expiry;

@@ -30,7 +30,7 @@ fn compare_with(
     script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
 ) -> TestResult<Vec<String>> {
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
-    // Recording the session's identity would use zxids that ZooKeeper does not use.
+    // Turn `session.bindIdentity` off: it adds a transaction, so the zxids would differ from ZooKeeper's.
     compare(
         &[&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("session.bindIdentity", "false")], settings].concat(),
         script,

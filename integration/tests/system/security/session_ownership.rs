@@ -81,7 +81,8 @@ fn only_the_same_identity_resumes_a_session_on_any_member() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a client that logged in during a release kept a password that ZooKeeper would report as expired.
+/// Regression test: if the ensemble returned to ZooKeeper's session passwords (a release) while a client was logging
+/// in, that client kept its old password. A ZooKeeper server would then report its session as expired.
 #[test]
 fn release_during_a_login_makes_the_client_reconnect() -> TestResult {
     let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];
@@ -194,7 +195,7 @@ fn lagging_member_catches_up_before_it_resumes_a_session() -> TestResult {
     let mut other = RawConnection::open(lagging_port)?;
     other.send_bytes(&frame::encode(&request))?;
     ensemble.member(lagging).resume()?;
-    // After a long pause, the member closes the connection instead.
+    // If the pause was long, the member closes the connection without a response, which is also safe.
     if other.receive().is_ok() {
         log_in(&mut other, "bob:secret")?;
         assert!(!is_served(&mut other), "another user resumed the session");
@@ -213,7 +214,8 @@ fn every_member_reports_an_ended_session_as_expired() -> TestResult {
     Ok(())
 }
 
-/// Regression test: a client could create the records' parent with an open ACL, and then delete any record.
+/// Regression test: a client could create `/zookeeper/sessions` with an open ACL, and then delete the record of any
+/// session's identity.
 #[test]
 fn client_cannot_create_the_parent_of_identity_records() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
@@ -228,7 +230,7 @@ fn client_cannot_create_the_parent_of_identity_records() -> TestResult {
 async fn identity_records_are_not_listed() -> TestResult {
     let secured = TlsServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let alice = secured.connect(secured.client_config("alice")?).await?;
-    // The record precedes the session's first write.
+    // The server records the session's identity below `/zookeeper/sessions` before the session's first write.
     alice.create("/hers", "", CreateMode::Persistent).await?;
     let mut names = alice.get_children("/zookeeper").await?;
     names.sort();

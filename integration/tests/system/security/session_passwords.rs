@@ -35,7 +35,7 @@ fn is_guessable(response: &ConnectResponse) -> bool {
     issued(response) == password(response.session_id)
 }
 
-/// Checks that the issued password resumes the session on `port`, and that ZooKeeper's does not.
+/// Checks that the issued password resumes the session on `port`, and that the one ZooKeeper would compute does not.
 fn assert_protected(port: u16, opened: &ConnectResponse) -> TestResult {
     let session = opened.session_id;
     let (mut owner, resumed) = resume(port, session, issued(opened))?;
@@ -95,7 +95,7 @@ fn ensemble_refuses_the_guessable_password_also_while_a_member_is_down() -> Test
 fn local_session_is_protected_before_and_after_its_upgrade() -> TestResult {
     let settings = [("localSessionsEnabled", "true"), ("localSessionsUpgradingEnabled", "true")];
     let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
-    // The first transaction starts the protection.
+    // The ensemble's first transaction enables unguessable passwords, so wait until every member has applied it.
     let has_transaction = |member: &MemberProcess| member.health().is_some_and(|health| health.zxid.counter() > 0);
     ensemble.wait("protection does not start", |ensemble| ensemble.running().all(has_transaction).then_some(()))?;
     for id in ensemble.ids() {
@@ -204,7 +204,7 @@ fn one_key_lets_zookeeper_take_over_the_sessions_of_a_standalone_server() -> Tes
     let config = fs::read_to_string(server.config_path())?;
     fs::write(server.config_path(), format!("{config}session.zookeeperPasswords=true\n"))?;
     server.start_again()?;
-    // A new session is committed after the release.
+    // Opening a new session waits for the earlier transaction that returns all sessions to ZooKeeper's passwords.
     assert!(is_guessable(&open(server.port())?.1));
     let (_, resumed) = resume(server.port(), opened.session_id, issued(&opened))?;
     server.stop()?;

@@ -160,7 +160,8 @@ async fn server(identity: &CertificateAndKey, trusted: &str, folder: &tempfile::
     Ok(Server::start(config).await?)
 }
 
-/// Connects with `tls`. Returns `None` once a session is established, or the TLS failure that prevents it.
+/// Connects with `tls`, and returns the TLS failure that prevents a session. Returns `None` once a session is
+/// established, and also if the client cannot be built.
 async fn outcome(hosts: &str, tls: TlsConfig) -> Option<TlsFailure> {
     let client = Client::builder().hosts(hosts).tls(tls).connect_lazily().ok()?;
     let mut states = client.states();

@@ -190,8 +190,7 @@ impl Connect for SourceAddressConnector {
     }
 }
 
-/// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address. A handshake is
-/// the most expensive work that an unauthenticated client can cause.
+/// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
     let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
