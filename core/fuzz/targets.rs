@@ -118,8 +118,8 @@ fn request_record(frame: &Bytes) {
     }
 }
 
-/// Sends each frame as a request to a replica with one session. The replica must keep running, and afterwards its tree
-/// digest must match its znodes.
+/// Sends each frame, except `closeSession`, as a request to a replica with one session. The replica must keep running,
+/// and afterwards its tree digest must match its znodes.
 pub(crate) fn requests(bytes: &[u8]) {
     let mut member = ReplicaHarness::new();
     let mut stream = BytesMut::from(bytes);
@@ -257,7 +257,7 @@ pub(crate) fn multi(bytes: &[u8]) {
     round_trip::<MultiResponse>(&bytes);
 }
 
-/// Decodes one transaction record. Applying it a second time must not change the tree.
+/// Decodes one transaction record and applies it twice. If it is idempotent, the second time must not change the tree.
 pub(crate) fn txn(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     round_trip::<TxnRecord>(&bytes);
@@ -272,8 +272,8 @@ pub(crate) fn txn(bytes: &[u8]) {
     }
 }
 
-/// Returns false for a multi, whose operations may undo each other, and for a pre-3.4 create, which lacks the parent's
-/// `cversion`.
+/// Returns whether `txn` can be applied twice with the same result. This is false for a multi, whose operations may
+/// undo each other, and for a pre-3.4 create, which lacks the parent's `cversion`.
 fn is_idempotent(txn: &Txn) -> bool {
     match txn {
         Txn::Multi(_) => false,
@@ -412,7 +412,7 @@ pub(crate) fn four_letter(bytes: &[u8]) {
     assert!(words.allows("srvr"));
 }
 
-/// Parses the input as an ACL, a quota and a path.
+/// Parses the input as an ACL, a quota, a path and `digest` credentials.
 pub(crate) fn acl_quota(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     round_trip_text::<Quota>(&text);

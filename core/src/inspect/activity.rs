@@ -13,7 +13,7 @@ use crate::wire::{HostPort, path};
 /// The operation name of a watch event that a client received.
 pub const WATCH_EVENT_OP: &str = "watchEvent";
 
-/// How long a holder must block the waiters of a lock until the lock is reported, in milliseconds.
+/// How long a lock must have the same holder, with waiters, before it is reported as stuck, in milliseconds.
 pub const STUCK_LOCK_MS: u64 = 5000;
 
 /// The state and recent activity of one member, as far as the caller may see it.
@@ -34,7 +34,8 @@ pub struct MemberReport {
     pub uptime_ms: u64,
     /// The last zxid applied.
     pub zxid: i64,
-    /// All members of the ensemble, by ascending id. Empty for a standalone server.
+    /// All members of the ensemble, by ascending id. Empty for a standalone server, and if the caller may not read
+    /// `/zookeeper/config`.
     pub members: Vec<MemberAddress>,
     /// The number of sessions in the ensemble, plus this member's local sessions.
     pub sessions: u64,
@@ -60,7 +61,8 @@ pub struct MemberReport {
     pub long: HeavyHitters,
     /// The latency from which a request is slow, in milliseconds. 0 if the slow-request log is off.
     pub slow_threshold_ms: u64,
-    /// The slowest request of each of the last 20 seconds that had a slow request, newest first. They can be old.
+    /// The 20 most recent slow requests, newest first. Only the slowest request of each second is kept, and entries do
+    /// not expire.
     pub slow_requests: Vec<SlowRequest>,
     /// Up to 20 locks whose holder has blocked waiters for [`STUCK_LOCK_MS`], if the caller may read them.
     pub locks: Vec<ContendedLock>,
@@ -91,7 +93,8 @@ pub struct MemberAddress {
     /// The plaintext client address as `host:port`. If the `server.N` line has no client port and no other member
     /// shares the host, the member is assumed to use the same port as the reporting member. Otherwise it is `None`.
     pub client: Option<String>,
-    /// The TLS client address, determined in the same way.
+    /// The TLS client address as `host:port`, or `None` if it is unknown. If the `server.N` line has no TLS port and no
+    /// other member shares the host, the reporting member's TLS port is assumed.
     pub secure_client: Option<String>,
 }
 
@@ -119,8 +122,9 @@ impl MemberAddress {
     }
 }
 
-/// Returns the `configured` client address of `member`, with its host in place of a wildcard. Without one, assumes
-/// this member's port, unless several members share the host.
+/// Returns the client address of `member`. A wildcard in the `configured` address is replaced by the member's host. If
+/// no address is configured, assumes `own_port`, provided that `member` is the reporting member or is alone on its
+/// host.
 fn client_address(
     ensemble: &EnsembleConfig,
     member: &ConfiguredMember,
@@ -144,9 +148,10 @@ fn client_address(
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DiskStatus {
-    /// The free bytes of the data file system that has the fewest. `None` if the file system reports no size.
+    /// The free bytes on the file system of the data directories, or the smaller value if they are on different file
+    /// systems. `None` if the file system reports no size.
     pub free_bytes: Option<u64>,
-    /// The size of that file system, in bytes.
+    /// The size of the file system that `free_bytes` refers to, in bytes.
     pub total_bytes: Option<u64>,
     /// Whether writes are paused for lack of space.
     pub is_full: bool,
@@ -166,13 +171,14 @@ pub struct LearnerLag {
     pub is_synced: bool,
     /// The number of proposals that the learner has not acknowledged.
     pub lag_txns: u64,
-    /// The age of the oldest of these proposals, in milliseconds.
+    /// The age of the oldest transaction that is counted in `lag_txns`, in milliseconds.
     pub lag_ms: u64,
-    /// The time from a proposal to the learner's acknowledgement, over the last five seconds.
+    /// The time from a proposal to the learner's acknowledgement, over the last five seconds. Observers have no
+    /// samples.
     pub ack_latency: LatencyStats,
 }
 
-/// A latency distribution. All fields are 0 if there are no samples.
+/// A latency distribution. Latencies are rounded down to a histogram bucket. All fields are 0 if there are no samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LatencyStats {
@@ -212,7 +218,8 @@ pub struct MemberLoad {
 
 /// The heaviest clients, identities and paths of a time window. Pings and requests for reports are not counted.
 ///
-/// Each list has the top entries by every field of [`TrafficRates`], sorted by requests plus watch events.
+/// An entry is listed if it is among the heaviest by any field of [`TrafficRates`]. Each list is sorted by requests
+/// plus watch events, heaviest first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeavyHitters {
@@ -232,9 +239,9 @@ pub struct HeavyHitters {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrafficRates {
-    /// Reads and writes.
+    /// Reads and writes per second.
     pub requests_per_s: f64,
-    /// The writes among them.
+    /// Writes per second. They are also counted in `requests_per_s`.
     pub writes_per_s: f64,
     /// Bytes of requests, replies and watch events.
     pub bytes_per_s: f64,
@@ -276,11 +283,12 @@ pub struct ClientDetails {
 pub struct ClientActivity {
     /// The session's client.
     pub client: ClientDetails,
-    /// Its requests, and the watch events that it received.
+    /// The session's requests, and the watch events that it received.
     pub rates: TrafficRates,
-    /// Its most frequent operation, such as `getData`, or [`WATCH_EVENT_OP`].
+    /// The session's most frequent operation, such as `getData`, or [`WATCH_EVENT_OP`].
     pub op: String,
-    /// The longest path prefix that covers more than half of its traffic. `None` if its requests have no path.
+    /// The longest path prefix that covers more than half of the session's traffic, or its nearest ancestor that the
+    /// caller may read. `None` if none of the traffic has a path.
     pub path: Option<String>,
 }
 
@@ -290,11 +298,12 @@ pub struct ClientActivity {
 pub struct IdentityActivity {
     /// The identity, as in [`ClientDetails::identity`]. `None` if it is hidden.
     pub identity: Option<String>,
-    /// Its requests, and the watch events that it received.
+    /// The requests of the identity's sessions, and the watch events that they received.
     pub rates: TrafficRates,
-    /// Its most frequent operation.
+    /// The identity's most frequent operation.
     pub op: String,
-    /// The longest path prefix that covers more than half of its traffic.
+    /// The longest path prefix that covers more than half of the identity's traffic, or its nearest ancestor that the
+    /// caller may read. `None` if there is no such prefix.
     pub path: Option<String>,
 }
 
@@ -336,8 +345,8 @@ pub struct PathActivity {
     pub rates: TrafficRates,
     /// The most frequent operation.
     pub op: String,
-    /// The client that writes the path most, where a write weighs as much as the watch events that it causes. If it is
-    /// connected to another member, only its session is known here, and that member's report has the rest.
+    /// The path's main writer, ranked by its writes plus the watch events that they cause. `None` if no write was
+    /// sampled. If the writer is connected to another member, only its session id is set.
     pub writer: Option<ClientDetails>,
 }
 
@@ -351,7 +360,7 @@ pub struct SlowRequest {
     pub client: ClientDetails,
     /// The operation, such as `setData`.
     pub op: String,
-    /// The request's path, or its nearest visible ancestor.
+    /// The request's path, or its nearest ancestor that the caller may read. `None` if the request has no path.
     pub path: Option<String>,
     /// The time from reading the request to producing its reply, in milliseconds.
     pub total_ms: u64,
@@ -363,14 +372,17 @@ pub struct SlowRequest {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LatencySplit {
-    /// Until this member proposed the write or received its proposal. On a learner, this includes the trip to the
-    /// leader. For a read, it is the whole latency: the wait behind earlier requests of the connection.
+    /// The time from reading the request until this member proposed the write or received its proposal. On a learner,
+    /// this includes the trip to the leader. For a read, it is the whole latency: the wait behind earlier requests of
+    /// the connection.
     pub queue_ms: u64,
-    /// From then until this member's log was durable. 0 if the other members committed the write first.
+    /// The time from the proposal until it was durable in this member's log. 0 if the other members committed the write
+    /// first.
     pub fsync_ms: u64,
-    /// From then until the commit: the wait for the network and the other members' disks.
+    /// The time from the local fsync, or from the proposal if `fsync_ms` is 0, until the commit. This is the wait for
+    /// the network and the other members' disks.
     pub quorum_ms: u64,
-    /// From the commit until the reply.
+    /// The time from the commit until the reply.
     pub apply_ms: u64,
 }
 
@@ -380,7 +392,8 @@ pub struct LatencySplit {
 pub struct ContendedLock {
     /// The parent of the contenders' znodes.
     pub path: String,
-    /// The first holder. Only the member that it is connected to knows its address and identity.
+    /// The holder, or the oldest one if readers share the lock. Its address and identity are set only in the report of
+    /// the member that it is connected to.
     pub holder: ClientDetails,
     /// How long the member has seen this holder with waiters behind it, in milliseconds.
     pub held_ms: u64,
@@ -420,11 +433,14 @@ pub struct LoadHistoryPoint {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientVisibility {
-    /// Addresses and `ip:` identities. Needs the `ADMIN` permission on `/`, or `cons` in the whitelist.
+    /// Whether addresses and `ip:` identities are shown. Needs the `ADMIN` permission on `/`, or `cons` in
+    /// `4lw.commands.whitelist`.
     pub addresses: bool,
-    /// Session ids. Needs `cons` in the whitelist, or `ADMIN` on `/` while session passwords cannot be computed.
+    /// Whether session ids are shown. Needs `cons` in `4lw.commands.whitelist`. The `ADMIN` permission on `/` is enough
+    /// only for sessions with an unguessable password.
     pub sessions: bool,
-    /// Logins other than the caller's own verified one. Needs `ADMIN` on `/` of a server that has no super user.
+    /// Whether logins such as `sasl:kafka` are shown. Needs the `ADMIN` permission on `/` of a server that has no super
+    /// user. The caller's own login is always shown, unless its scheme is `digest`.
     pub identities: bool,
 }
 

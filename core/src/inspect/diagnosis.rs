@@ -21,20 +21,22 @@ const OUTLIER_FACTOR: f64 = 4.0;
 const MIN_STORM_RATE: f64 = 500.0;
 /// The number of watch events per write from which they can count as a storm.
 const MIN_STORM_FAN_OUT: f64 = 10.0;
-/// A median fsync time that is slow if the other members' disks are [`DISK_FACTOR`] times as fast, in milliseconds.
+/// The median fsync time from which a disk is slow if another member's disk is [`DISK_FACTOR`] times as fast, in
+/// milliseconds.
 const MIN_SLOW_FSYNC_MS: f64 = 50.0;
 const DISK_FACTOR: f64 = 5.0;
 /// A median fsync time that is slow regardless of the other members, in milliseconds.
 const ALWAYS_SLOW_FSYNC_MS: f64 = 250.0;
 /// The duration from which a single fsync, or a learner's lag, is reported, in milliseconds.
 const STALL_MS: u64 = 1000;
-/// The median write latency that is reported even without a known cause, in milliseconds, and the writes needed.
+/// The median write latency from which a member is reported even without a known cause, in milliseconds. The median
+/// must come from at least `MIN_LATENCY_SAMPLES` writes.
 const HIGH_LATENCY_MS: f64 = 250.0;
 const MIN_LATENCY_SAMPLES: u64 = 10;
 /// Free space is low if it is below both this size and [`LOW_SPACE_PERCENT`] of the file system.
 const LOW_SPACE_BYTES: u64 = 10 << 30;
 const LOW_SPACE_PERCENT: u64 = 5;
-/// The maximum number of findings about clients, about watches, and about locks.
+/// The maximum number of findings from each of the rules for busy clients, watch storms and stuck locks.
 const MAX_PER_RULE: usize = 3;
 
 /// The result of querying one member.
@@ -44,8 +46,8 @@ pub struct MemberObservation<'a> {
     pub id: Option<i64>,
     /// The member's answer.
     pub state: MemberQueryOutcome<'a>,
-    /// Whether the member gives lost data, its own or another member's, or a conflicting history as the reason why it
-    /// has no leader.
+    /// Whether the member says that it has no leader because some member may have lost data or has a conflicting
+    /// history.
     pub reports_damage: bool,
 }
 
@@ -76,7 +78,7 @@ pub enum DiagnosticFindingKind {
     SlowDisk,
     /// The writes to one path cause many watch events.
     WatchStorm,
-    /// One client reads one znode far more often than the znode changes.
+    /// A client reads one znode far more often than the znode changes.
     PollingClient,
     /// One client sends most of the requests.
     HeavyClient,
@@ -108,7 +110,7 @@ impl DiagnosticFindingKind {
         }
     }
 
-    /// Returns whether some clients get no service at all.
+    /// Returns whether the finding concerns availability: there is no leader, a disk is full, or a member is down.
     pub fn is_critical(self) -> bool {
         self <= Self::MemberDown
     }
@@ -123,7 +125,8 @@ pub struct DiagnosticFinding {
     pub cause: String,
     /// The remedy. Commands are in backticks.
     pub next_step: String,
-    /// The server id of the member at fault.
+    /// The server id of the member at fault. `None` if the finding is not about one member, or that member has no known
+    /// id.
     pub member: Option<i64>,
     /// The znode involved.
     pub path: Option<String>,
@@ -146,7 +149,7 @@ pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<DiagnosticFinding> {
     let reports: Vec<&MemberReport> = reports.collect();
     let mut findings = availability(members, &reports);
     findings.extend(reports.iter().filter_map(|report| slow_disk(report, &reports)));
-    // A member that is down or has a slow disk also lags, and the cause has been named already.
+    // Skip the lag of a member that is already reported as down or as having a slow disk, which explains the lag.
     let lagging = lagging_members(&reports).filter(|lag| findings.iter().all(|found| found.member != lag.member));
     let lagging: Vec<DiagnosticFinding> = lagging.collect();
     findings.extend(lagging);
@@ -162,9 +165,9 @@ pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<DiagnosticFinding> {
     findings
 }
 
-/// Returns each stuck lock once, with the address that the holder's member knows.
+/// Merges the stuck locks of all reports by path. The holder's address comes from the member that it is connected to.
 ///
-/// The most recently stuck lock is first, because an election that is built on a lock is held for days.
+/// The most recently stuck lock is first, because a lock that has been held for long is often just a leader election.
 pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLock> {
     let mut locks: Vec<ContendedLock> = Vec::new();
     for lock in reports.iter().flat_map(|report| &report.locks) {
@@ -390,7 +393,8 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
     findings.collect()
 }
 
-/// Returns whether the client reads `znode` itself, at least ten times per change.
+/// Returns whether the client polls `znode`: it reads the znode itself, not its subtree, at least `MIN_POLL_RATE` times
+/// per second and at least ten times per write.
 fn is_polling(activity: &ClientActivity, znode: &str, paths: &PathTrafficMap<'_>) -> bool {
     let reads = activity.rates.requests_per_s - activity.rates.writes_per_s;
     reads >= MIN_POLL_RATE.max(10.0 * writes_near(paths, znode))
@@ -413,7 +417,7 @@ fn stuck_locks(reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
     findings.collect()
 }
 
-/// Adds the address and the identity of a client, which only its own member knows.
+/// Returns `client` with the address and identity that its own member reported, or unchanged if no report has them.
 fn complete(client: &ClientDetails, reports: &[&MemberReport]) -> ClientDetails {
     let writers = reports.iter().flat_map(|report| &report.short.paths).filter_map(|entry| entry.writer.as_ref());
     let clients = reports.iter().flat_map(|report| &report.short.clients).map(|activity| &activity.client);
@@ -630,7 +634,8 @@ mod tests {
         assert_eq!(found, [(DiagnosticFindingKind::DiskFull, Some(2)), (DiagnosticFindingKind::LowDiskSpace, Some(1))]);
     }
 
-    /// Without a safe quorum, the finding advised starting a majority of the members, although one was running.
+    /// Regression test: when lost data prevented an election, the finding advised starting a majority of the members,
+    /// although a majority was running.
     #[test]
     fn missing_leader_is_attributed_to_reported_damage() {
         let mut members = [1, 2].map(|id| observation(Some(id), MemberQueryOutcome::NotServing));

@@ -1,5 +1,5 @@
-//! Helpers shared by the shell and the web console for presenting znodes: recipe detection, ACL parsing and text
-//! formatting. They work on any source of znodes, whether a client or a server's own tree.
+//! Code shared by the command-line tools and the web console: members' load reports and their diagnosis, recipe
+//! detection, parsers for ACLs and for the output of `cons`, and text formatting.
 
 pub mod acl;
 pub mod activity;

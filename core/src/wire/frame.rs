@@ -30,8 +30,7 @@ pub enum FrameError {
     ),
 }
 
-/// The first bytes that clients and servers of other protocols send. Read as a frame length, each is hundreds of
-/// megabytes.
+/// The first bytes that clients and servers of other protocols send. Read as a frame length, each exceeds 350 MB.
 const OTHER_PROTOCOLS: &[(&[u8], &str)] = &[
     (b"GET ", "HTTP"),
     (b"HEAD", "HTTP"),

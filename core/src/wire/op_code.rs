@@ -88,7 +88,8 @@ op_codes! {
     AddWatch = 106;
     /// Lists the connection's identities.
     WhoAmI = 107;
-    /// Lists all, the persistent or the ephemeral children of a znode. An extension from ClickHouse Keeper.
+    /// Lists a znode's children, optionally only the ephemeral ones or only the others. An extension from ClickHouse
+    /// Keeper.
     FilteredList = 500;
     /// Checks that a znode does not exist. Valid only inside a multi. An extension from ClickHouse Keeper.
     CheckNotExists = 501;

@@ -121,7 +121,8 @@ impl fmt::Display for Quota {
     }
 }
 
-/// Parses the path of a quota znode into the path that the quota applies to and the kind of quota znode.
+/// Parses the path of a quota znode into the path that the quota applies to and the kind of quota znode. Returns `None`
+/// for any other path.
 ///
 /// For example, `/zookeeper/quota/a/zookeeper_limits` applies to `/a`. `/zookeeper/quota/zookeeper_limits` applies to
 /// the root, which is returned as an empty path.

@@ -44,7 +44,8 @@ impl SessionPassword {
     /// The encoded size in bytes, including the length prefix.
     const ENCODED_BYTES: usize = 4 + PASSWORD_LENGTH;
 
-    /// Decodes the optional password that ends a `createSession` transaction or request.
+    /// Decodes the optional password that ends a `createSession` transaction or request. Returns `None` unless the
+    /// remaining input is exactly one password.
     ///
     /// # Errors
     /// Returns [`DecodeError`] if the length prefix exceeds the input.
@@ -129,9 +130,9 @@ pub enum Txn {
     Reconfig {
         /// Path of the configuration znode.
         path: String,
-        /// The new configuration as text.
+        /// The new configuration as text, including its version.
         data: Option<Bytes>,
-        /// The new data version.
+        /// The new data version, which is always -1 for the configuration znode.
         version: i32,
     },
     /// Sets a znode's ACL.
@@ -143,11 +144,12 @@ pub enum Txn {
         /// The new ACL version.
         version: i32,
     },
-    /// A successful version check inside a multi. It changes nothing.
+    /// An operation inside a multi that succeeded without changing anything, such as a `check`, or a
+    /// `createIfNotExists` of an existing znode.
     Check {
         /// Path of the znode.
         path: String,
-        /// The checked version plus one.
+        /// The znode's version plus one for a `check`, and -1 for the other operations.
         version: i32,
     },
     /// Applies several transactions atomically. If any of them is a [`Txn::Error`], none is applied.
@@ -159,8 +161,8 @@ pub enum Txn {
     CreateSession {
         /// The session timeout in milliseconds.
         timeout_ms: i32,
-        /// The session's unguessable password, or `None` if it has ZooKeeper's. It is encoded at the very end of the
-        /// [`TxnRecord`], where ZooKeeper ignores it.
+        /// The session's unguessable password, or `None` if the session uses ZooKeeper's password scheme. It is encoded
+        /// at the very end of the [`TxnRecord`], where ZooKeeper ignores it.
         password: Option<SessionPassword>,
     },
     /// Closes a session and deletes its ephemeral znodes.
@@ -368,7 +370,8 @@ impl Encode for TxnRecord {
         if let Some(digest) = &self.digest {
             digest.encode(out);
         }
-        // Without a digest, ZooKeeper reads the password's length as an unknown digest version, and ignores it too.
+        // ZooKeeper ignores bytes after the digest. If there is no digest, it reads the password's length as an unknown
+        // digest version, and so ignores the password in that case too.
         if let Txn::CreateSession { password: Some(password), .. } = &self.txn {
             password.encode(out);
         }

@@ -42,7 +42,8 @@ pub enum RecipeKind {
     Group,
     /// A counter stored as a 4- or 8-byte integer, with its value.
     Counter(i64),
-    /// A master-worker cluster, with the children `workers`, `tasks` and `assign`, and `master` while there is one.
+    /// A master-worker cluster, with the children `workers`, `tasks` and `assign`, and `master` while a master is
+    /// elected.
     MasterWorker,
     /// A cron schedule, with its status as data and the child `runners`.
     Schedule,
@@ -67,7 +68,7 @@ impl RecipeKind {
         }
     }
 
-    /// Returns the display name with the framework whose naming scheme is used, such as `lock (Kazoo)`.
+    /// Returns the display name, followed by the library if the naming scheme identifies one, such as `lock (Kazoo)`.
     pub fn name(self) -> String {
         let framework = match self {
             Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
@@ -188,14 +189,14 @@ pub enum RecipeRole {
     Cancelled,
     /// The copy of a failed task that can be requeued.
     DeadLetter,
-    /// The next tick of a schedule.
+    /// The next tick (scheduled start time) of a cron schedule.
     Next,
     /// The next tick of a schedule, if it should have started more than a minute ago.
     Overdue,
     Running,
     /// A scheduled run whose runner died or lost the leadership.
     Interrupted,
-    /// Ticks that were never started.
+    /// One or more ticks of a schedule for which no run was started.
     Missed,
 }
 

@@ -32,7 +32,7 @@ pub(super) enum ContenderKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockMode {
     Exclusive,
-    /// Together with the other readers that are ahead of the first writer.
+    /// A read lock, held together with the other readers that are ahead of the first writer.
     Shared,
 }
 
@@ -136,7 +136,7 @@ pub(super) fn is_guid(text: &str) -> bool {
     }
 }
 
-/// Parses the numeric suffix of a name.
+/// Parses the numeric suffix of a contender or item name. Returns `None` if it is not a sequence number.
 ///
 /// A server appends ten digits, with a minus sign after an overflow. Once the counter has overflowed, Menagerie's
 /// recipes write 24 digits instead: a 9, an 18-digit zxid, and five more digits.

@@ -35,7 +35,8 @@ pub struct RecipeEntry {
     pub stat: Stat,
     /// A task's progress, priority, attempts and last error, or the state of a tick, as text. Empty for other entries.
     pub details: String,
-    /// The entry's share of the total for its role: the number of ticks in a record of missed ticks, and otherwise 1.
+    /// The amount that the entry adds to the total for its role. It is 1, except that a schedule's record of missed
+    /// ticks counts each tick.
     pub count: usize,
 }
 
@@ -53,7 +54,7 @@ pub struct RecipeScanner<'a, Z> {
     pub znodes: &'a Z,
     /// Maximum number of entries read per recipe.
     pub max_entries: usize,
-    /// The current time in milliseconds since the Unix epoch, for delayed tasks.
+    /// The current time in milliseconds since the Unix epoch. Used to tell when delayed tasks and schedules are due.
     pub now_ms: i64,
 }
 
@@ -76,8 +77,8 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             Some(recipe) => return self.read_recipe(root, recipe, &names, &data).await.map(Some),
             None => {}
         }
-        // A queue that has had no consumer yet has only the child that holds its items, and lacks the child for
-        // consumer locks. Detect such a queue by its item names.
+        // The children's names do not identify a Menagerie queue, or a Kazoo locking queue that has no `taken` child
+        // yet. Detect these queues by the item names one level down.
         let kazoo_queue = RecipeKind::Queue(RecipeLibrary::Kazoo);
         for (directory, items, recipe) in
             [("items", MENAGERIE_QUEUE, MENAGERIE_QUEUE), ("entries", kazoo_queue, RecipeKind::LockingQueue)]
@@ -127,7 +128,8 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more })
     }
 
-    /// Reads the Kazoo semaphore whose leases or whose waiters are the children `names` of `root`, if there is one.
+    /// Reads a Kazoo semaphore, or returns `None` if there is none. `root` may be the semaphore itself or the lock in
+    /// which its waiters queue, and `names` are the children of `root`.
     async fn kazoo_semaphore(&self, root: &str, names: &[String]) -> Result<Option<DetectedRecipe>, Z::Error> {
         let semaphore = match kazoo_semaphore_path(root) {
             Some(semaphore) => semaphore,
@@ -235,9 +237,10 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         Ok(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::MasterWorker, entries, more })
     }
 
-    /// Sets the role and the details of each entry from its records, and reduces a task's data to its kind and input.
+    /// Sets the role and the details of each worker and task from its znode data, and strips the leading `name=value`
+    /// fields from a task's data. `directory` is the parent of the task znodes.
     async fn describe_tasks(&self, directory: &str, entries: &mut [RecipeEntry]) -> Result<(), Z::Error> {
-        // An assignment also needs its task, and a finished task needs its status.
+        // Some entries need a second znode: an assignment needs its task, and a finished task needs its `status` child.
         let related_path = |entry: &RecipeEntry| match entry.role {
             RecipeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
             RecipeRole::Waits if entry.stat.num_children > 0 => Some(path::join(&entry.path, "status")),
@@ -291,7 +294,7 @@ impl RecipeEntry {
     }
 }
 
-/// Parses the fixed number of permits that a Menagerie semaphore stores in its znode.
+/// Parses the fixed number of permits that a Menagerie semaphore stores in its znode. Returns `None` for other data.
 fn permits(data: &[u8]) -> Option<usize> {
     std::str::from_utf8(data).ok()?.parse().ok()
 }

@@ -31,7 +31,7 @@ struct StoredScheduleTick {
     message: String,
 }
 
-/// The next tick, or a record of the history.
+/// One displayed row of a schedule: its next tick (scheduled start time), or one record from its history of runs.
 pub(super) struct ScheduleTickSummary {
     pub(super) role: RecipeRole,
     /// The time of the tick, as text.

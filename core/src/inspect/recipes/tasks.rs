@@ -36,7 +36,7 @@ impl TaskRecordFields {
         self.text(name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns the number of attempts that have ended.
+    /// Returns the number of unsuccessful attempts: failures plus worker deaths.
     fn attempts(&self) -> i64 {
         self.number("failures").saturating_add(self.number("deaths"))
     }
@@ -77,7 +77,7 @@ pub(super) fn assigned(task: &TaskRecordFields, assignment: &TaskRecordFields) -
     join(fraction.map(|fraction| format!("{:.0} % done", fraction * 100.0)).into_iter().chain(task.history()))
 }
 
-/// Returns the role and the details of a task that has this status.
+/// Returns the role and the details of a finished task, given the data of its `status` znode.
 pub(super) fn finished(status: &TaskRecordFields) -> (RecipeRole, String) {
     let text = String::from_utf8_lossy(&status.rest);
     let mut words = text.splitn(3, ' ');

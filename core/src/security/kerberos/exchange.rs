@@ -93,7 +93,7 @@ impl GssAcceptor {
         Ok(GssAcceptor { context, has_offered: false })
     }
 
-    /// Processes one token from the peer. An exchange has at most three.
+    /// Processes one token from the peer. The peer sends at most three tokens in an exchange.
     pub(crate) async fn process(self, token: Secret) -> Result<GssAcceptStep, KerberosError> {
         require(token.len() <= MAX_TOKEN_BYTES, "it is too long")?;
         run_blocking(&ACCEPTOR_PERMITS, move || self.step(&token)).await

@@ -4,7 +4,8 @@
 /// Maximum token size in bytes, which is the limit that RFC 2831 sets for a client's response.
 const MAX_TOKEN_BYTES: usize = 4096;
 
-/// Error for a token that is too long, is not a list of directives, or repeats a key.
+/// Error for a token that is too long, is not a list of directives, repeats a key other than `realm`, or declares UTF-8
+/// but is not valid UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed DIGEST-MD5 token")]
 pub(super) struct MalformedDigestMd5Token;

@@ -127,7 +127,8 @@ impl<'a> ParsedCertificate<'a> {
             && candidates.any(|algorithm| issuer.has_signed(*algorithm, signed.as_ref(), &self.0.signature_value.data))
     }
 
-    /// Returns whether `list` comes from this certificate's issuer and revokes this certificate.
+    /// Returns whether `list` has the same issuer name as this certificate and contains its serial number. The list's
+    /// signature is not checked.
     pub(super) fn is_revoked_by(&self, list: &CertRevocationList<'_>) -> bool {
         // The CRL gives the issuer's name without its DER tag and length.
         self.0.issuer().as_raw().ends_with(list.issuer()) && !matches!(list.find_serial(self.0.raw_serial()), Ok(None))

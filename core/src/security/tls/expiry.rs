@@ -31,7 +31,8 @@ impl CertificateExpiryTracker {
 
     /// Returns the earliest expiry, after reading the files again if they have changed. Blocks on file I/O.
     ///
-    /// Unusable files leave the result unchanged, because the server then keeps using the previous certificates.
+    /// If the files for accepting connections are unusable, the result is unchanged, because the server then keeps
+    /// using the previous certificates. Any other unreadable store is skipped.
     pub(crate) fn earliest(&mut self) -> Option<CertificateExpiry> {
         let accepting = self.config.for_accepting();
         let file_stamps = Some([reload::stamps(&accepting), reload::stamps(&self.config.for_connecting())].concat());

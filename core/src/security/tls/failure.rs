@@ -1,4 +1,4 @@
-//! Classifies TLS handshake failures. Each message names the setting to check.
+//! Classifies TLS handshake failures. The message of each recognised failure names the setting to check.
 
 use std::fmt;
 use std::io;

@@ -2,9 +2,11 @@
 //! protocol that the streams carry.
 //!
 //! A `TlsConfig` is built in code or from ZooKeeper's `ssl.*` properties. It is turned into a rustls configuration with
-//! a custom certificate verifier, and that configuration is rebuilt whenever one of its files changes.
+//! a custom certificate verifier, and that configuration is rebuilt for new connections after one of its files has
+//! changed.
 //!
-//! The settings types are always compiled for a server or the shell. Everything else requires the `tls` feature.
+//! The settings types and their parser are also compiled for a server without TLS. Everything else requires the `tls`
+//! feature.
 
 #![cfg_attr(
     not(all(feature = "client", feature = "server")),

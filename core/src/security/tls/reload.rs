@@ -1,5 +1,5 @@
-//! Hot reloading of TLS configurations. The configuration is rebuilt when one of its files changes, and the previous
-//! one stays in use if the rebuild fails.
+//! Hot reloading of TLS configurations. New connections check the files for changes, at most once per second. A change
+//! rebuilds the configuration, and the previous one stays in use if the rebuild fails.
 
 #![allow(clippy::disallowed_methods, reason = "polls real files by the real clock")]
 
@@ -50,8 +50,8 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
         Ok(Arc::new(ReloadingTlsConfig { config: config.clone(), build_fn, state: Mutex::new(state) }))
     }
 
-    /// Returns the current configuration. If a check is due, this caller performs it and waits; concurrent callers get
-    /// the existing configuration.
+    /// Returns the current configuration. If a check for changed files is due, this caller performs it and waits;
+    /// concurrent callers get the existing configuration.
     pub(super) async fn current(self: &Arc<Self>) -> Arc<T> {
         if self.is_due() {
             let this = Arc::clone(self);

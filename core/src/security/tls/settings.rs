@@ -39,7 +39,7 @@ pub struct TlsConfig {
     /// `hostnameVerification`: whether the server's certificate must match the host that the client connected to.
     pub verify_server_names: bool,
     /// `clientHostnameVerification`: whether a connecting peer's certificate must match the host it connects from. A
-    /// server's default for its client port is `false`.
+    /// server's default for its client port is `false`. In `zoo.cfg`, `hostnameVerification=false` also turns it off.
     pub verify_client_names: bool,
 }
 
@@ -163,7 +163,7 @@ impl fmt::Display for CertificateStore {
 /// A TLS protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsVersion {
-    /// TLS 1.2, which Java clients before ZooKeeper 3.9 use.
+    /// TLS 1.2, which Java clients before ZooKeeper 3.9 use by default.
     V1_2,
     /// TLS 1.3.
     V1_3,

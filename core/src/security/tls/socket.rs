@@ -20,7 +20,8 @@ use crate::wire::frame;
 const READ_BYTES: usize = 18 * 1024;
 /// Maximum number of buffered bytes of an incomplete message. A handshake message has at most 64 KiB.
 const MAX_INCOMPLETE_BYTES: usize = 80 * 1024;
-/// Maximum number of plaintext bytes encrypted at once (four full records). A write takes no further frame after that.
+/// Maximum number of plaintext bytes encrypted at once (four full records). `try_write_frames` also stops taking frames
+/// once it has taken this many bytes.
 const MAX_WRITE_BYTES: usize = 64 * 1024;
 /// Upper bound on the bytes that one encryption adds: the headers and tags of its records, and a preceding key update.
 const MAX_WRITE_OVERHEAD: usize = 256;
@@ -116,7 +117,7 @@ impl TlsSocket {
     /// Stops taking input once it has reached `MAX_WRITE_BYTES`, and writes the records to the socket as one buffer.
     /// Returns the number of bytes taken. `frames` must continue where the previous call stopped, even within a frame.
     ///
-    /// ZooKeeper frames its messages this way, and clients may depend on it.
+    /// ZooKeeper also starts a new TLS record for each frame, and clients may depend on it.
     pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
         self.try_flush()?;
         if frames.is_empty() {
@@ -241,8 +242,8 @@ fn encrypt(
     append(outgoing, bytes.len(), |buffer| traffic.encrypt(bytes, buffer).map_err(invalid))
 }
 
-/// Calls `write` with room at the end of `outgoing` for the records of `bytes` bytes of plaintext. `write` returns the
-/// number of bytes that it used.
+/// Extends `outgoing` by enough space to encrypt `bytes` bytes of plaintext, and calls `write` on that space. `write`
+/// returns the number of bytes that it used, and the rest is removed again.
 fn append(outgoing: &mut BytesMut, bytes: usize, write: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<()> {
     let start = outgoing.len();
     outgoing.resize(start + bytes + MAX_WRITE_OVERHEAD, 0);

@@ -88,7 +88,8 @@ pub(crate) fn peer_certificate(stream: &TlsStream) -> Option<&CertificateDer<'st
 }
 
 /// Returns the certificate's identity for ACLs: the first URI among its alternative names if `by_uri` is set, otherwise
-/// its subject in Java's format.
+/// its subject in Java's format. Returns `None` if the certificate is malformed, or if `by_uri` is set and it has no
+/// URI.
 pub(crate) fn certificate_identity(certificate: &CertificateDer<'_>, by_uri: bool) -> Option<String> {
     let certificate = ParsedCertificate::parse(certificate)?;
     if by_uri { certificate.uri() } else { Some(certificate.subject()) }

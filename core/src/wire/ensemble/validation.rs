@@ -1,5 +1,5 @@
-//! Validates an ensemble configuration. A server refuses to start with an invalid configuration, regardless of its
-//! source.
+//! Validates an ensemble configuration. The server applies these checks to its configuration files at startup, and to
+//! the new configuration of a `reconfig`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::wire::HostPort;
 /// The reason why an ensemble configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidEnsemble {
-    /// Two members use the same host and port.
+    /// The same host and port occur twice among the quorum and election addresses.
     #[error("server.{0} and server.{1} both have {2}: give each member its own ports")]
     DuplicateAddress(i64, i64, HostPort),
     /// A member has more than one address, but `multiAddress.enabled` is off.

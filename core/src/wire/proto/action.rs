@@ -44,11 +44,12 @@ records! {
         pub per_second: i32,
     }
 
-    /// The response record of `operatorAction`. The reply header always says `OK`, so that a refusal has a message.
+    /// The response record of `operatorAction`. A failure is reported here and the reply header says `OK`, because a
+    /// reply with an error code could not carry a message.
     pub struct ActionResponse {
         /// The error code, or 0 on success.
         pub err: i32,
-        /// The result, or the cause of the failure and the next step.
+        /// Text for the operator: the result, or the cause of the failure and the next step.
         pub message: String,
         /// The limits, in the response to [`OperatorAction::ListRateLimits`].
         pub limits: Vec<RateLimit>,

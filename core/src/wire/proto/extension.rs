@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 
-/// A `getData` of this path succeeds if the server offers the extensions. The trailing slash makes the path invalid, so
-/// no znode can have it and ZooKeeper replies `NONODE`.
+/// A `getData` of this path succeeds if the server offers the protocol extensions, which it does only if no member of
+/// the ensemble runs ZooKeeper. The trailing slash makes the path invalid, so no znode can have it and ZooKeeper
+/// replies `NONODE`.
 pub const EXTENSIONS_PATH: &str = "/zookeeper/extensions/";
 
-/// Like [`EXTENSIONS_PATH`], for the extensions that a member answers alone. They are offered in a mixed ensemble too.
+/// A `getData` of this path succeeds on every Menagerie server. It announces the extensions that involve no other
+/// member, such as `memberReport`. Unlike [`EXTENSIONS_PATH`], it also works if some members run ZooKeeper.
 pub const MEMBER_EXTENSIONS_PATH: &str = "/zookeeper/extensions/member/";
 
 /// The path from which ClickHouse reads the features of its server.

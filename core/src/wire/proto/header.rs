@@ -15,7 +15,7 @@ records! {
     pub struct ReplyHeader {
         /// The xid of the request, or [`xid::NOTIFICATION`] for a watch event.
         pub xid: i32,
-        /// The last zxid that the server had applied.
+        /// The last zxid that the server had applied. Some messages, such as authentication replies, have 0 or -1.
         pub zxid: Zxid,
         /// The error code. A response record follows only if this is 0.
         pub err: i32,

@@ -53,7 +53,7 @@ pub enum MultiOp {
     ),
     /// A `checkNotExists` operation.
     CheckNotExists(
-        /// The path of the znode, and the version that it must not have.
+        /// The path of the znode, and the version that it must not have. With -1, the znode must not exist.
         PathVersionRequest,
     ),
     /// A `removeRecursive` operation.
@@ -161,7 +161,8 @@ pub enum MultiResult {
     Created {
         /// Path of the new znode, including any sequence number.
         path: String,
-        /// The new znode's stat. `None` for a plain `create`, and for all creates on ZooKeeper before 3.8.2.
+        /// The new znode's stat. `None` for `create` and `createIfNotExists`, and for all creates on ZooKeeper before
+        /// 3.8.2.
         stat: Option<Stat>,
     },
     /// The result of `delete`.

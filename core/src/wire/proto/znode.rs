@@ -20,7 +20,7 @@ records! {
         pub watch: bool,
     }
 
-    /// The request record of `delete`, and of `check` inside a multi.
+    /// The request record of `delete`, and of `check` and `checkNotExists` inside a multi.
     pub struct PathVersionRequest {
         /// Path of the znode.
         pub path: String,
@@ -96,7 +96,7 @@ impl CreateTtlRequest {
 }
 
 records! {
-    /// The request record of `create`, `create2` and `createContainer`.
+    /// The request record of `create`, `create2`, `createContainer` and `createIfNotExists`.
     pub struct CreateRequest {
         /// Path of the new znode. For a sequential znode, the server appends the sequence number.
         pub path: String,

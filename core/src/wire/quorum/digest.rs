@@ -8,15 +8,15 @@ use bytes::BytesMut;
 
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 
-/// Flags that are added to the protocol version.
+/// Flags that Menagerie sets in the protocol version of FOLLOWERINFO, OBSERVERINFO and LEADERINFO.
 pub mod version_flags {
     /// The sender exchanges DIGEST packets.
     pub const COMPARES_DIGESTS: i32 = 1 << 30;
     /// The learner's tree differed from this leader's, and no quorum has decided between them.
     pub const DISPUTES_LEADER: i32 = 1 << 29;
-    /// The sender can check unguessable session passwords, and does not ask for ZooKeeper's.
+    /// The sender supports unguessable session passwords, and is not configured to use ZooKeeper's password scheme.
     pub const PROTECTS_SESSIONS: i32 = 1 << 28;
-    /// The follower sends its history on request, in case the elected member has an older one.
+    /// The follower offers to send its history to the elected leader, in case the leader's history is older.
     pub const OFFERS_HISTORY: i32 = 1 << 15;
 }
 
@@ -39,7 +39,7 @@ pub enum TreeDigestMessage {
     Mismatch,
 }
 
-/// One member's contribution to a comparison.
+/// The tree digest that one member reports for a comparison of the members' trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DigestVote {
     /// The tree's digest, or `None` if the tree was not at the requested zxid.
@@ -57,7 +57,8 @@ pub enum DigestVerdict {
     Outvoted = 1,
     /// No tree has a quorum, and the trees of the leader and a learner differ.
     Disputed = 2,
-    /// This member has the leader's tree, but too few members reported to form a quorum.
+    /// This member has the same tree as the leader, but no tree has a quorum, for example because too few members
+    /// reported.
     Unopposed = 3,
     /// This member or the leader reported no digest.
     NotCompared = 4,

@@ -1,7 +1,7 @@
 //! The first message on an election connection, which identifies the connecting server and its election addresses.
 //! ZooKeeper calls it `InitialMessage`.
 //!
-//! Like ZooKeeper, send a greeting with a single write.
+//! Callers should send a greeting with a single write, as ZooKeeper does.
 
 use bytes::{Buf, BytesMut};
 

@@ -82,8 +82,8 @@ impl Encode for VoteNotification {
     }
 }
 
-/// Decodes all notification formats, recognizing the older ones by their length. On error, drop the message but keep
-/// the connection.
+/// Decodes all notification formats, recognizing the older ones by their length. On error, the caller should drop the
+/// message but keep the connection.
 impl Decode for VoteNotification {
     fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
         let length = reader.remaining();

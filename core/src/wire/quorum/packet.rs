@@ -42,11 +42,12 @@ records! {
 pub mod kind {
     /// Learner to leader: a forwarded client request.
     pub const REQUEST: i32 = 1;
-    /// Leader to follower: a transaction to log and acknowledge.
+    /// Leader to follower: a transaction to log and acknowledge. Observers receive it only while they synchronize.
     pub const PROPOSAL: i32 = 2;
     /// Learner to leader: acknowledges a durable proposal, NEWLEADER or UPTODATE.
     pub const ACK: i32 = 3;
-    /// Leader to follower: a proposal is durable on a quorum and can be applied.
+    /// Leader to follower: a proposal is committed and can be applied. Observers receive it only while they
+    /// synchronize.
     pub const COMMIT: i32 = 4;
     /// Both directions: a heartbeat.
     pub const PING: i32 = 5;
@@ -56,7 +57,7 @@ pub mod kind {
     pub const SYNC: i32 = 7;
     /// Leader to observer: a committed transaction.
     pub const INFORM: i32 = 8;
-    /// Leader to follower: like COMMIT, for a membership change.
+    /// Leader to follower: commits a membership change and activates the new configuration.
     pub const COMMIT_AND_ACTIVATE: i32 = 9;
     /// Leader to learner: the leader's history has been sent, and the new epoch starts.
     pub const NEWLEADER: i32 = 10;
@@ -74,9 +75,10 @@ pub mod kind {
     pub const OBSERVERINFO: i32 = 16;
     /// Leader to learner: proposes the new epoch.
     pub const LEADERINFO: i32 = 17;
-    /// Learner to leader: accepts the proposed epoch.
+    /// Learner to leader: accepts the proposed epoch. A Menagerie leader may also send it, to request the history that
+    /// a follower has offered.
     pub const ACKEPOCH: i32 = 18;
-    /// Leader to observer: like INFORM, for a membership change.
+    /// Leader to observer: a committed membership change, which activates the new configuration.
     pub const INFORM_AND_ACTIVATE: i32 = 19;
     /// Both directions, only between Menagerie members: a step in comparing their trees.
     pub const DIGEST: i32 = 100;
@@ -181,14 +183,16 @@ pub enum ZabPacket {
         /// The leader's last committed zxid, or the last zxid in its log if it has not yet established its epoch.
         zxid: Zxid,
         /// The header of the leader's transaction with the learner's last zxid, so that the learner can check that it
-        /// has the same transaction. ZooKeeper sends none and ignores it.
+        /// has the same transaction. `None` if the leader does not have it at hand. ZooKeeper sends none and ignores
+        /// it.
         fingerprint: Option<Bytes>,
     },
     /// TRUNC: the learner must truncate its log.
     Trunc {
         /// Zxid of the last transaction to keep.
         zxid: Zxid,
-        /// The header of that transaction, as in [`ZabPacket::Diff`].
+        /// The header of the leader's transaction `zxid`, so that the learner can check that it has the same
+        /// transaction. Optional, as in [`ZabPacket::Diff`].
         fingerprint: Option<Bytes>,
     },
     /// SNAP: the snapshot data and [`super::SNAPSHOT_SIGNATURE`] follow on the stream, before the next packet.
@@ -210,9 +214,10 @@ pub enum ZabPacket {
         /// The leader's quorum protocol version.
         protocol_version: i32,
     },
-    /// ACKEPOCH: a learner accepts the proposed epoch.
+    /// ACKEPOCH: a learner accepts the proposed epoch, or a Menagerie leader requests the history that a follower has
+    /// offered.
     AckEpoch {
-        /// The last zxid in the learner's log.
+        /// The last zxid in the sender's log, or -1 if the sender may have lost its data or needs a snapshot.
         zxid: Zxid,
         /// The learner's current epoch. `None` (-1 on the wire) if the acknowledgement must not count towards a quorum,
         /// because the learner had already accepted this epoch or has no history.

@@ -15,8 +15,8 @@ const CERTIFICATE_TAG: i32 = 2;
 /// The DER-encoded OID of the JKS key protection algorithm, 1.3.6.1.4.1.42.2.17.1.1.
 const KEY_PROTECTOR: [u8; 12] = [0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
-/// Parses a JKS store. Without a password, the digest is not checked and only the certificates are returned, as in
-/// Java.
+/// Parses a JKS store. Without a password, the digest is not checked and only the trusted certificate entries are
+/// returned. Java also reads these without a password.
 pub(in crate::security::tls) fn parse(
     bytes: &[u8],
     password: &Secret,
