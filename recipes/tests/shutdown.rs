@@ -12,7 +12,6 @@ use crate::support::{
 };
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
-use menagerie_core::wire::CreateMode;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::master_worker::Worker;
@@ -39,7 +38,8 @@ fn shutdown_signal() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Outp
 #[tokio::test]
 async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
     let (service, client) = start_with_client().await?;
-    client.create("/notes", "", CreateMode::Persistent).await?;
+    let notes = &service.path("notes");
+    service.create_znode(notes).await?;
     let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client).await?;
     let (member, begun, ended) = (shares.handle(), AtomicUsize::new(0), AtomicUsize::new(0));
     let shutdown = async {
@@ -51,7 +51,7 @@ async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
         begun.fetch_add(1, Ordering::Relaxed);
         share.recalled().await;
         tokio::time::sleep(WIND_DOWN_TIME).await;
-        let written = share.fenced().set_data("/notes", share.item().to_owned(), Version::Any).commit().await;
+        let written = share.fenced().set_data(notes, share.item().to_owned(), Version::Any).commit().await;
         ended.fetch_add(usize::from(written.is_ok()), Ordering::Relaxed);
     };
     soon("`run_until` returns", shares.run_until(shutdown, work)).await??;
@@ -63,7 +63,8 @@ async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
 #[tokio::test]
 async fn leader_finishes_its_work_before_resigning() -> TestResult {
     let (service, client) = start_with_client().await?;
-    client.create("/notes", "", CreateMode::Persistent).await?;
+    let notes = &service.path("notes");
+    service.create_znode(notes).await?;
     let election = Election::at(service.path("leader")).on(&client);
     let (stop, stopped) = shutdown_signal();
     let mut stop = Some(stop);
@@ -72,7 +73,7 @@ async fn leader_finishes_its_work_before_resigning() -> TestResult {
         async move {
             lead.shutdown_requested().await;
             tokio::time::sleep(WIND_DOWN_TIME).await;
-            ControlFlow::Break(lead.fenced().set_data("/notes", "done", Version::Any).commit().await.is_ok())
+            ControlFlow::Break(lead.fenced().set_data(notes, "done", Version::Any).commit().await.is_ok())
         }
     });
     assert_eq!(soon("the leader stops", leader.until(stopped())).await??, Some(true), "the fenced write must succeed");

@@ -240,6 +240,17 @@ pub(crate) enum CommandOutcome {
     },
 }
 
+/// Runs `input`, a future from [`RunningCommand::feed`], until `exited` resolves.
+///
+/// The write may never finish, because a daemon that the command started can keep the pipe open without reading it.
+pub(crate) async fn feed_until<T>(input: impl Future<Output = ()>, exited: impl Future<Output = T>) -> T {
+    let mut exited = std::pin::pin!(exited);
+    tokio::select! {
+        outcome = &mut exited => outcome,
+        () = input => exited.await,
+    }
+}
+
 fn signal_groups(groups: &[Pid], signal: Signal) {
     for &group in groups {
         let _ = kill_process_group(group, signal);

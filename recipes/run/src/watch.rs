@@ -8,7 +8,7 @@ use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{Outcome, RunCliError, exit_code};
-use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand};
+use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, feed_until};
 use crate::session::RunnerSession;
 use crate::signals::Signals;
 use crate::values;
@@ -67,7 +67,7 @@ async fn run_once(
     command.stdin(Stdio::piped()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_VERSION", version);
     let mut job = RunningCommand::start(command).await?;
     let input = job.feed(node.map(|node| node.value.clone()).unwrap_or_default());
-    let ((), status) = tokio::join!(input, job.forward_signals(signals));
+    let status = feed_until(input, job.forward_signals(signals)).await;
     let code = exit_code(status?);
     if job.is_shutting_down() {
         return Ok(Some(code));

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{Outcome, RunCliError, exit_code};
-use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
+use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
 use crate::session::RunnerSession;
 use crate::signals::Signals;
 use crate::tasks::ClusterRootCliOptions;
@@ -192,7 +192,7 @@ async fn run_job(
         job.stop(doubt.kill_at).await;
         Err(HandlerError::from(format!("the command was stopped: {}", doubt.reason)))
     };
-    let ((), output, status) = tokio::join!(input, output, exited);
+    let (output, status) = tokio::join!(output, feed_until(input, exited));
     let output = output?;
     match exit_code(status?) {
         0 => Ok(output),

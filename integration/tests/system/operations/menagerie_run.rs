@@ -187,6 +187,23 @@ fn output_that_passes_through_a_child_is_not_lost() -> TestResult {
     check(script, "complete\n")
 }
 
+/// Regression test: `watch` waited for the write to the command's stdin even after the command had exited.
+#[test]
+fn watch_continues_if_a_daemon_keeps_its_unread_input_open() -> TestResult {
+    let script = r#"
+menagerie cli create /large "$(head -c 100000 /dev/zero | tr '\0' x)" >/dev/null
+cat >start <<'END'
+exec 3<&0
+setsid sh -c 'echo $$ >daemon; exec sleep 200' <&3 &
+until [ -s daemon ]; do sleep 0.05; done
+exit 3
+END
+menagerie-run watch /large -- sh start 2>log & runner=$!
+until grep -qs 'exited with 3' log; do sleep 0.05; done
+kill $runner "$(cat daemon)" && echo continued"#;
+    check(script, "continued\n")
+}
+
 #[test]
 fn sigint_aborts_the_calling_script() -> TestResult {
     // Regression test: `menagerie-run` exited with 130 instead of dying of SIGINT, so bash continued the script.

@@ -34,7 +34,7 @@ fn bad_configuration_error_names_key_and_line() -> TestResult {
     let output = binary::binary(binary::CargoProfile::Dev)?.server(&file).stdout(Stdio::piped()).output()?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{printed}");
-    for part in ["tickTime", "soon", "3"] {
+    for part in ["tickTime", "soon", "zoo.cfg:3"] {
         assert!(printed.contains(part), "no `{part}` in: {printed}");
     }
     Ok(())

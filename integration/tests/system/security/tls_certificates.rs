@@ -162,14 +162,14 @@ async fn server(identity: &CertificateAndKey, trusted: &str, folder: &tempfile::
 
 /// Connects with `tls`, and returns the TLS failure that prevents a session. Returns `None` once a session is
 /// established, and also if the client cannot be built.
-async fn outcome(hosts: &str, tls: TlsConfig) -> Option<TlsFailure> {
-    let client = Client::builder().hosts(hosts).tls(tls).connect_lazily().ok()?;
+async fn outcome(hosts: &str, tls: TlsConfig) -> TestResult<Option<TlsFailure>> {
+    let client = Client::builder().hosts(hosts).tls(tls).connect_lazily()?;
     let mut states = client.states();
     loop {
         let connected = tokio::time::timeout(Duration::from_millis(50), states.wait_for(State::is_connected)).await;
         match client.status().connect_failure {
-            _ if connected.is_ok() => return None,
-            Some(ConnectFailure::Tls(failure)) => return Some(failure),
+            _ if connected.is_ok() => return Ok(None),
+            Some(ConnectFailure::Tls(failure)) => return Ok(Some(failure)),
             _ => {}
         }
     }
@@ -189,11 +189,11 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
     let address = |server: &Server| server.address();
     for ((name, _, verdict), (server, _)) in cases.iter().zip(&servers) {
         let hosts = address(server).to_string();
-        let actual = outcome(&hosts, tls.clone()).await;
+        let actual = outcome(&hosts, tls.clone()).await?;
         assert_eq!(actual, expected_failure(*verdict), "{name}");
         // Disabling hostname verification must leave the other checks in place.
         let no_hostname_check = TlsConfig { verify_server_names: false, ..tls.clone() };
-        let actual = outcome(&hosts, no_hostname_check).await;
+        let actual = outcome(&hosts, no_hostname_check).await?;
         assert_eq!(actual, expected_failure(*verdict).filter(|failure| *failure != TlsFailure::WrongName), "{name}");
     }
     if let Some(zookeeper) = ZooKeeperInstall::find()? {
@@ -233,7 +233,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
         let server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
         for (name, identity, verdict) in &cases {
             let tls = TlsConfig::trusting_pem(trusted.clone()).identity_pem(identity.pem());
-            let is_refused = outcome(&format!("127.0.0.1:{number}"), tls).await.is_some();
+            let is_refused = outcome(&format!("127.0.0.1:{number}"), tls).await?.is_some();
             let expected = matches!(verdict, Refused(_)) || (is_menagerie && matches!(verdict, RefusedByMenagerie(_)));
             assert_eq!(is_refused, expected, "{name}, by {}: {}", server.software().name(), server.log_tail());
         }
