@@ -366,3 +366,28 @@ fn server_list_for(
 fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: `mute` opened the opposite direction, which undid an earlier `mute` and half of a partition.
+    #[tokio::test]
+    async fn mute_keeps_the_opposite_direction_blocked() {
+        let layouts = BTreeMap::from([1, 2].map(|id| (id, MemberPortsAndRole { ports: [1; 3], is_observer: false })));
+        let proxies = start_peer_proxies(&layouts).await.unwrap();
+        let ensemble = Ensemble { members: BTreeMap::new(), proxies, _directory: tempfile::tempdir().unwrap() };
+        let states = || [(1, 2), (2, 1)].map(|link| ensemble.proxies[&link].each_ref().map(PartitionProxy::link_state));
+        ensemble.mute(1, 2);
+        let forward = ProxyLinkState { to_target: false, from_target: true };
+        let backward = ProxyLinkState { to_target: true, from_target: false };
+        assert_eq!(states(), [[forward; 2], [backward; 2]]);
+        ensemble.mute(2, 1);
+        assert_eq!(states(), [[ProxyLinkState::BLOCKED; 2]; 2]);
+        ensemble.heal();
+        ensemble.partition(&[1]);
+        ensemble.mute(1, 2);
+        assert_eq!(states(), [[ProxyLinkState::BLOCKED; 2]; 2]);
+    }
+}

@@ -57,6 +57,11 @@ impl PartitionProxy {
     pub(super) fn set(&self, link_state: ProxyLinkState) {
         self.link_state.send_replace(link_state);
     }
+
+    #[cfg(test)]
+    pub(super) fn link_state(&self) -> ProxyLinkState {
+        *self.link_state.borrow()
+    }
 }
 
 async fn accept(

@@ -147,6 +147,13 @@ mod tests {
         assert_eq!(take(&mut BytesMut::from(&[0, 0, 0, 0][..]), 10), Ok(Some(Bytes::new())));
     }
 
+    /// Regression test: the error named `jute.maxbuffer` for every limit, such as the fixed one before a login.
+    #[test]
+    fn length_error_does_not_assume_the_source_of_the_limit() {
+        let error = take(&mut BytesMut::from(&[0, 1, 0, 1][..]), 64 << 10).unwrap_err();
+        assert_eq!(error.to_string(), "frame length 65537 is above the limit of 65536 bytes");
+    }
+
     #[test]
     fn http_and_tls_are_detected() {
         let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];

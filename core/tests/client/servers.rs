@@ -157,6 +157,24 @@ async fn cancelled_connect_closes_the_session_that_is_granted_later() {
     assert!(connection.frame().await.is_none(), "the client must close the connection");
 }
 
+/// Regression test: with a chroot, a cancelled resume closed the session, because the client's own check of the chroot
+/// counted as a queued call.
+#[tokio::test]
+async fn cancelled_resume_with_a_chroot_leaves_the_session_open() {
+    let server = ScriptedServer::start().await;
+    let hosts = format!("{}/app", server.listener.local_addr().unwrap());
+    let credentials = SessionCredentials { id: 7, password: [9; 16], last_zxid: Zxid::ZERO };
+    let builder = server.builder().hosts(hosts).dedicated_thread(false).resume(credentials);
+    let mut connection = tokio::select! {
+        _ = builder.connect() => unreachable!("no session was granted"),
+        (connection, _) = server.accept() => connection,
+    };
+    // The session task runs on this thread. Let it handle the drop before the response arrives.
+    tokio::task::yield_now().await;
+    connection.grant(TIMEOUT_MS).await;
+    assert!(connection.frame().await.is_none(), "the client must disconnect without sending a request");
+}
+
 #[tokio::test]
 async fn close_while_disconnected_closes_the_session_after_reconnecting() {
     let server = ScriptedServer::start().await;

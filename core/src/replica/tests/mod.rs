@@ -202,6 +202,18 @@ fn write_is_not_answered_before_it_is_durable() {
     assert!(member.shared.tree().node("/a").is_some());
 }
 
+/// Regression test: a negotiated timeout of 1 ms was logged as the marker of a partly closed session, so a new leader
+/// closed the session.
+#[test]
+fn new_leader_keeps_a_session_with_the_shortest_timeout() {
+    let mut member = TestReplica::new();
+    member.replica.config.min_session_timeout_ms = 1;
+    let opened = member.connect(CONN, 0, None);
+    assert_eq!(opened.timeout_ms, 1);
+    member.replica.track_sessions();
+    assert_eq!(member.connect(CONN + 1, opened.session_id, opened.password).session_id, opened.session_id);
+}
+
 #[test]
 fn a_proposed_write_is_seen_by_the_next_one() {
     let (mut member, session) = TestReplica::connected();

@@ -69,6 +69,10 @@ fn is_open(config: &ServerConfig, address: SocketAddr, tree: &DataTree) -> bool 
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::io::Seek;
+    use std::sync::Arc;
+
     use super::*;
     use crate::wire::txn::{Txn, TxnHeader};
     use crate::wire::{Acl, Zxid};
@@ -94,5 +98,20 @@ mod tests {
         let txn = Txn::SetAcl { path: "/".to_owned(), acl, version: 1 };
         tree.apply(&TxnHeader { zxid: Zxid(1), ..TxnHeader::default() }, &txn, &mut Vec::new());
         assert!(!is_open(&config, everywhere, &tree));
+    }
+
+    /// Regression test: the warning advised only an ACL on `/`, which has no effect with `skipACL=yes`.
+    #[test]
+    fn warning_names_skip_acl_if_acls_are_not_checked() {
+        let mut config = ServerConfig::default();
+        config.auth.skip_acl = true;
+        let file = Arc::new(tempfile::tempfile().unwrap());
+        let subscriber = tracing_subscriber::fmt().with_writer(Arc::clone(&file)).finish();
+        let everywhere = SocketAddr::from(([0, 0, 0, 0], 1));
+        tracing::subscriber::with_default(subscriber, || warn(&config, Some(everywhere), &DataTree::new()));
+        let mut file = &*file;
+        file.rewind().unwrap();
+        let log = std::io::read_to_string(file).unwrap();
+        assert!(log.contains("remove skipACL"), "{log}");
     }
 }

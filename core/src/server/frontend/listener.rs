@@ -487,3 +487,40 @@ impl SessionHandshake<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::server::config::ThrottleConfig;
+    use crate::server::frontend::connection::tests::{context, socket_pair};
+
+    /// Regression test: a connect request that the replica refused, for example during an election, still counted
+    /// against the per-address session limit.
+    #[tokio::test]
+    async fn refused_connect_does_not_count_as_a_session() {
+        let (context, events) = context(&ThrottleConfig::default());
+        let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
+        let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
+        let admit = || ConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
+        let (permit, slot) = (admit(), ConnectionSlots::new("test", 8).acquire(remote.ip()).await.unwrap());
+        let (_client, mut stream) = socket_pair().await;
+        let mut handshake = SessionHandshake {
+            context: &context,
+            conn: 1,
+            handle: &handle,
+            permit: &permit,
+            slot: &slot,
+            stream: &mut stream,
+            input: BytesMut::from(&frame::encode(&ConnectRequest::default())[..]),
+            deferred: None,
+        };
+        let mut opening = Box::pin(handshake.open());
+        assert!(poll_fn(|task| Poll::Ready(opening.as_mut().poll(task))).await.is_pending());
+        assert!(matches!(events.try_recv(), Ok(LoopEvent::Connect { .. })));
+        handle.close();
+        assert_eq!(opening.await, Err(ClosedBy::Server));
+        let remaining = |permit: &ConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
+        assert_eq!(remaining(&permit), remaining(&admit()));
+    }
+}

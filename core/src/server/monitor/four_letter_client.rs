@@ -76,3 +76,28 @@ async fn query_stream(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &st
     }
     Ok(answer)
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Regression test: a response above the size limit was cut in the middle of a line, which callers then parsed.
+    #[tokio::test]
+    async fn oversized_response_ends_with_a_complete_line() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = HostPort { host: "127.0.0.1".to_owned(), port: listener.local_addr().unwrap().port() };
+        let (line, complete_lines) = (format!("{}\n", "x".repeat(99)), MAX_RESPONSE_BYTES as usize / 100);
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_exact(&mut [0; 4]).await.unwrap();
+            // The client may disconnect before it has read everything.
+            let _ = stream.write_all(line.repeat(complete_lines + 1).as_bytes()).await;
+        };
+        let client = FourLetterClient::Plain;
+        let (response, ()) = tokio::join!(client.query(&address, "cons", Duration::from_mins(1)), serve);
+        assert_eq!(response.unwrap().len(), complete_lines * line.len());
+    }
+}

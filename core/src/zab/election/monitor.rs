@@ -118,6 +118,7 @@ impl ElectionMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::zab::quorum::QuorumVerifier;
 
     /// Regression test: a member with an unreachable election port logged that it was serving clients, and then
     /// nothing.
@@ -135,5 +136,22 @@ mod tests {
         monitor.begin(7_000);
         assert_eq!(report(&mut monitor, 65_999), None);
         assert_eq!(report(&mut monitor, 66_000), silent(&[2, 3]));
+    }
+
+    /// Regression test: a member reported `no safe quorum`, and advised `accept-loss`, although the intact voters that
+    /// responded formed a quorum.
+    #[test]
+    fn no_votes_are_missing_while_the_responsive_intact_voters_form_a_quorum() {
+        let quorums = RequiredQuorums::single(QuorumVerifier::majority((1..=5).collect()));
+        let mut monitor = ElectionMonitor::default();
+        for peer in 2..=4 {
+            monitor.on_notification(peer);
+        }
+        monitor.set_history_lost(2, true);
+        assert_eq!(monitor.missing_votes(1, true, &quorums), None);
+        assert!(monitor.missing_votes(1, false, &quorums).is_some(), "only members 3 and 4 can vote");
+        monitor.on_link_down(4);
+        let missing = MissingVotes { without_history: vec![2], silent: vec![4, 5], is_quorum_possible: true };
+        assert_eq!(monitor.missing_votes(1, true, &quorums), Some(missing));
     }
 }

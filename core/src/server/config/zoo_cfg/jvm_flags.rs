@@ -83,4 +83,12 @@ mod tests {
         let read = settings(flags).into_iter().map(|setting| [setting.key, setting.value].join("="));
         assert_eq!(read.collect::<Vec<_>>(), ["superUser=ann", "jute.maxbuffer=4194304", "snapCount=9"]);
     }
+
+    /// Regression test: `-Dzookeeper.multiAddress.enabled` was ignored, although ZooKeeper reads it.
+    #[test]
+    fn multi_address_is_read_from_a_system_property() {
+        let read = settings("-Dzookeeper.multiAddress.enabled=true");
+        let read = read.into_iter().map(|setting| [setting.key, setting.value].join("="));
+        assert_eq!(read.collect::<Vec<_>>(), ["multiAddress.enabled=true"]);
+    }
 }

@@ -376,4 +376,4 @@ pub(super) fn take_word(input: &mut BytesMut) -> Option<[u8; 4]> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -24,7 +24,7 @@ use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{AuthPacket, PathRequest, ReplyHeader, RequestHeader};
+use crate::wire::proto::{AuthPacket, PathRequest, ReplyHeader, RequestHeader, SetDataRequest};
 use crate::wire::{Acl, OpCode, WatchEventType};
 
 struct NullSink;
@@ -35,7 +35,9 @@ impl ClientEventSink for NullSink {
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }
 
-fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<LoopEvent>) {
+pub(in crate::server::frontend) fn context(
+    throttle: &ThrottleConfig,
+) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<LoopEvent>) {
     let (events, received) = crate::server::mailbox::open();
     let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
     let context = ServerContext {
@@ -107,7 +109,7 @@ fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::
 }
 
 /// Returns the client's and the server's end of a new TCP connection.
-async fn socket_pair() -> (TcpStream, ClientSocket) {
+pub(in crate::server::frontend) async fn socket_pair() -> (TcpStream, ClientSocket) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     (client, ClientSocket::Plain(listener.accept().await.unwrap().0))
@@ -441,6 +443,28 @@ fn identities_per_connection_are_limited() {
         assert!(connection.pipeline.is_closing());
         assert_eq!(connection.host.ids.len(), expected);
     }
+}
+
+/// Regression test: the audit record of a write listed a login that had arrived after the write.
+#[test]
+fn audit_records_have_the_identities_that_a_write_arrived_with() {
+    let (mut context, events) = context(&ThrottleConfig::default());
+    let (audit, writer) = AuditLog::open();
+    Arc::get_mut(&mut context).unwrap().audit = audit;
+    let (mut connection, handle) = connection(context);
+    let set = SetDataRequest { path: "/".into(), data: None, version: -1 }.to_bytes();
+    for xid in 1..=2 {
+        connection.host.input.extend_from_slice(&request(xid, OpCode::SetData, &set));
+    }
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [1, 2]);
+    let auth = Some("bob:secret".into());
+    connection.authenticate(-4, &AuthPacket { kind: 0, scheme: "digest".into(), auth }.to_bytes());
+    handle.queue(reply(1));
+    connection.iterate(None);
+    // The second write is audited as unanswered.
+    drop(connection);
+    assert_eq!(writer.take_operations_and_users(), ["login bob,127.0.0.1", "setData 127.0.0.1", "setData 127.0.0.1"]);
 }
 
 #[test]

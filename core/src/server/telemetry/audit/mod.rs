@@ -94,6 +94,12 @@ impl AuditLog {
 }
 
 impl AuditWriter {
+    /// Removes the queued records, and returns the operation and the user of each.
+    #[cfg(test)]
+    pub(crate) fn take_operations_and_users(&self) -> Vec<String> {
+        self.records.try_iter().flatten().map(|record| format!("{} {}", record.operation, record.user)).collect()
+    }
+
     /// Writes records until the log is closed or all handles are dropped.
     pub(crate) fn run(&self) {
         while let Ok(Some(record)) = self.records.recv() {
