@@ -171,17 +171,16 @@ impl Ensemble {
         self.set_links(|from, to| side.contains(&from) != side.contains(&to), ProxyLinkState::BLOCKED);
     }
 
-    /// Blocks traffic from `from` to `to`, and opens the opposite direction even if it was blocked. New connections
-    /// between the two members carry no data until both directions are open.
+    /// Blocks traffic from `from` to `to`, and leaves the opposite direction as it is. New connections between the two
+    /// members carry no data until both directions are open.
     pub fn mute(&self, from: ServerId, to: ServerId) {
-        self.set_links(
-            |source, target| (source, target) == (from, to),
-            ProxyLinkState { to_target: false, from_target: true },
-        );
-        self.set_links(
-            |source, target| (source, target) == (to, from),
-            ProxyLinkState { to_target: true, from_target: false },
-        );
+        // Either member may have opened a connection, so the traffic can pass through the proxies of both.
+        for proxy in self.proxies.get(&(from, to)).into_iter().flatten() {
+            proxy.modify(|link_state| link_state.to_target = false);
+        }
+        for proxy in self.proxies.get(&(to, from)).into_iter().flatten() {
+            proxy.modify(|link_state| link_state.from_target = false);
+        }
     }
 
     /// Unblocks the links between members, undoing `partition` and `mute`. The links of paused members stay blocked.
@@ -291,14 +290,15 @@ impl EnsembleBuilder {
     }
 
     async fn try_start(&self) -> Result<Ensemble, EmbeddedError> {
-        let directory = tempfile::Builder::new().prefix("menagerie-ensemble-").tempdir()?;
+        let directory =
+            tempfile::Builder::new().prefix("menagerie-ensemble-").tempdir().map_err(EmbeddedError::Directory)?;
+        let free_port = || port::free().map_err(EmbeddedError::Port);
         let mut layouts = BTreeMap::new();
         for id in (1..).take(self.voters + self.observers) {
             let is_observer = usize::try_from(id).is_ok_and(|id| id > self.voters);
-            layouts
-                .insert(id, MemberPortsAndRole { ports: [port::free()?, port::free()?, port::free()?], is_observer });
+            layouts.insert(id, MemberPortsAndRole { ports: [free_port()?, free_port()?, free_port()?], is_observer });
         }
-        let proxies = start_peer_proxies(&layouts).await?;
+        let proxies = start_peer_proxies(&layouts).await.map_err(EmbeddedError::Port)?;
         let mut members = BTreeMap::new();
         for (id, layout) in &layouts {
             let path = directory.path().join(id.to_string());
@@ -307,7 +307,7 @@ impl EnsembleBuilder {
             config.server_id = Some(*id);
             config.standalone_enabled = false;
             (config.init_limit_ticks, config.sync_limit_ticks) = (Some(self.limit_ticks), Some(self.limit_ticks));
-            let proxy = PartitionProxy::open(loopback(layout.ports[0])).await?;
+            let proxy = PartitionProxy::open(loopback(layout.ports[0])).await.map_err(EmbeddedError::Port)?;
             members.insert(*id, EmbeddedMember { config, proxy, server: None, pause_guard: None });
         }
         let mut ensemble = Ensemble { members, proxies, _directory: directory };

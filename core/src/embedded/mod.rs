@@ -41,9 +41,12 @@ pub struct Server {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedError {
-    /// The temporary directory could not be created, or an ensemble could not get ports for its members or proxies.
+    /// The temporary directory could not be created.
     #[error("cannot create a temporary directory: {0}")]
-    Directory(#[from] std::io::Error),
+    Directory(#[source] std::io::Error),
+    /// An ensemble could not get a port for a member or for a proxy.
+    #[error("cannot get a port for an ensemble member or proxy: {0}")]
+    Port(#[source] std::io::Error),
     /// The server failed to start.
     #[error(transparent)]
     Server(#[from] ServerError),
@@ -53,7 +56,7 @@ impl EmbeddedError {
     /// Returns whether the start failed because a port is already in use.
     fn is_port_taken(&self) -> bool {
         let (EmbeddedError::Server(ServerError::Bind { source, .. } | ServerError::BindQuorum { source, .. })
-        | EmbeddedError::Directory(source)) = self
+        | EmbeddedError::Port(source)) = self
         else {
             return false;
         };
@@ -187,7 +190,8 @@ impl ServerBuilder {
         let (path, directory) = if let Some(path) = self.data_dir.take() {
             (path, None)
         } else {
-            let directory = tempfile::Builder::new().prefix("menagerie-").tempdir()?;
+            let directory =
+                tempfile::Builder::new().prefix("menagerie-").tempdir().map_err(EmbeddedError::Directory)?;
             (directory.path().to_path_buf(), Some(directory))
         };
         // Avoid an OS-assigned ephemeral port: an outgoing connection could take it before the server restarts.
@@ -243,5 +247,12 @@ mod tests {
         assert!(taken.is_port_taken(), "{taken}");
         let other = Server::builder().data_dir("/dev/null/none").start().await.unwrap_err();
         assert!(!other.is_port_taken(), "{other}");
+    }
+
+    /// Regression test: an ensemble that got no port reported `cannot create a temporary directory`.
+    #[test]
+    fn port_error_names_the_port_and_is_retried() {
+        let error = EmbeddedError::Port(std::io::ErrorKind::AddrInUse.into());
+        assert!(error.is_port_taken() && error.to_string().starts_with("cannot get a port"), "{error}");
     }
 }

@@ -58,6 +58,11 @@ impl PartitionProxy {
         self.link_state.send_replace(link_state);
     }
 
+    /// Changes the link state in place, for example to block one direction and keep the state of the other.
+    pub(super) fn modify(&self, change: impl FnOnce(&mut ProxyLinkState)) {
+        self.link_state.send_modify(change);
+    }
+
     #[cfg(test)]
     pub(super) fn link_state(&self) -> ProxyLinkState {
         *self.link_state.borrow()

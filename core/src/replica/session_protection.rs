@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::sessions::CLOSING_MARKER_TIMEOUT_MS;
 use super::{Replica, ReplicaOutput, TxnOrigin};
 use crate::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION, derive_password};
 use crate::state::tree::DataTree;
@@ -131,7 +132,8 @@ impl Replica {
             );
         }
         let password = offered.filter(|_| self.leading.protection == SessionPasswordProtection::On);
-        Txn::CreateSession { timeout_ms, password }
+        // A timeout equal to the marker would make the next leader close the session.
+        Txn::CreateSession { timeout_ms: timeout_ms.max(CLOSING_MARKER_TIMEOUT_MS + 1), password }
     }
 
     /// Disconnects this member's clients that have unguessable passwords, so that they reconnect and get ZooKeeper's.

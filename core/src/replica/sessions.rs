@@ -144,9 +144,9 @@ impl Replica {
     }
 }
 
-/// The session timeout, in milliseconds, that marks a partly closed session in the log. A client can negotiate this
-/// value only if `minSessionTimeout` is 1 ms. A ZooKeeper leader simply lets such a session expire.
-const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
+/// The session timeout, in milliseconds, that marks a partly closed session in the log. `create_session_txn` never
+/// logs this value for a new session. A ZooKeeper leader simply lets a marked session expire.
+pub(super) const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
 /// The cxid of the transaction that marks a session as closing. No client requested that transaction.
 const NO_CXID: i32 = i32::MIN;
 /// In-flight session closes may use `1 / CLOSE_BUDGET_DIVISOR` of an iteration's work budget.

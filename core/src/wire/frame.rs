@@ -14,8 +14,8 @@ pub enum FrameError {
         /// The invalid length.
         i32,
     ),
-    /// The length exceeds `jute.maxbuffer`.
-    #[error("frame length {length} is above the limit of {limit} bytes (jute.maxbuffer)")]
+    /// The length exceeds the limit that was passed to [`take`].
+    #[error("frame length {length} is above the limit of {limit} bytes")]
     TooLong {
         /// The frame length in bytes.
         length: usize,

@@ -6,8 +6,8 @@ use super::{MissingVotes, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::quorum::VoteNotification;
 
 impl ZabPeer {
-    /// Returns the voters that cannot help to elect a leader, if this member is in an election and knows of a voter
-    /// that may have lost data.
+    /// Returns the voters that cannot help to elect a leader, if this member is in an election, knows of a voter that
+    /// may have lost data, and the intact voters that respond do not form a quorum.
     pub fn missing_votes(&self) -> Option<MissingVotes> {
         self.election.missing_votes().filter(|_| matches!(self.state, RoleState::Looking))
     }

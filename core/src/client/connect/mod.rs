@@ -155,7 +155,7 @@ impl ClientBuilder {
         if client.inner.chroot_status.is_some() {
             // Check the chroot before any other call, so that later NONODE errors can name a missing chroot as their
             // cause.
-            let chroot_check = client.exists("/");
+            let chroot_check = client.check_chroot();
             client.spawn_on_session_thread(missing_chroot::warn_until_created(client.downgrade(), chroot_check));
         }
         Ok(client)

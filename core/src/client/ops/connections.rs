@@ -11,6 +11,8 @@ const MAX_RESPONSE_BYTES: u64 = 32 << 20;
 
 impl Client {
     /// Returns the `cons` output of the session's server, or `None` if the query fails. Uses TLS if the session does.
+    ///
+    /// Of a response above 32 MiB, returns the complete lines within that limit and logs a warning.
     #[doc(hidden)]
     pub async fn query_cons(&self) -> Option<String> {
         // Connect by IP address, because the host name may also resolve to other members.
@@ -19,6 +21,12 @@ impl Client {
         let connector = &self.inner.connector;
         let stream =
             connector.open(HostPort { host: address.ip().to_string(), port: address.port() }, &name).await.ok()?;
-        String::from_utf8(send_command_on(stream, b"cons", MAX_RESPONSE_BYTES).await.ok()?).ok()
+        let mut cons = send_command_on(stream, b"cons", MAX_RESPONSE_BYTES + 1).await.ok()?;
+        if cons.len() as u64 > MAX_RESPONSE_BYTES {
+            tracing::warn!(%address, limit = MAX_RESPONSE_BYTES, "cons response too long; truncating");
+            cons.pop();
+            cons.truncate(cons.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+        }
+        String::from_utf8(cons).ok()
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::client::call::{Call, ReplyDecoder, missing_is_none};
 use crate::client::error::ErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{EmptyRecord, WatchKind};
+use crate::client::session::request::{EmptyRecord, SessionControlRequestKind, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{
@@ -22,16 +22,27 @@ use crate::wire::{Acl, OpCode, Stat};
 /// allocation.
 const MAX_COPIED_BYTES: usize = 16 * 1024;
 
+/// The decoder for an `exists` that sets no watch.
+const DECODE_EXISTS: ReplyDecoder<Option<Stat>> = |meta, result| match missing_is_none(result) {
+    Ok(None) => Ok(None),
+    Ok(Some(record)) => meta.decode::<StatResponse>(Ok(record)).map(|response| Some(response.stat)),
+    Err(cause) => Err(meta.error(cause)),
+};
+
 /// Read operations. In addition to the errors listed for each, a read of a znode fails with NOAUTH if the znode's ACL
 /// does not permit it.
 impl Client {
     /// Returns the znode's `Stat`, or `None` if it does not exist.
     pub fn exists(&self, path: &str) -> Call<Option<Stat>> {
-        self.path_read(OpCode::Exists, path, |meta, result| match missing_is_none(result) {
-            Ok(None) => Ok(None),
-            Ok(Some(record)) => meta.decode::<StatResponse>(Ok(record)).map(|response| Some(response.stat)),
-            Err(cause) => Err(meta.error(cause)),
-        })
+        self.path_read(OpCode::Exists, path, DECODE_EXISTS)
+    }
+
+    /// Like `exists("/")`, but marks the request as the client's own, so that it does not count as a queued call when
+    /// the client is dropped.
+    pub(in crate::client) fn check_chroot(&self) -> Call<Option<Stat>> {
+        let (op, special) = (OpCode::Exists, Some(SessionControlRequestKind::ChrootCheck));
+        let record = PathRequest { path: self.complete_path("/"), watch: false };
+        self.submit(OutgoingRequest { op, write: false, special, path: "/", record, watch: None }, DECODE_EXISTS)
     }
 
     /// Returns the znode's data and `Stat`. Null data is returned as empty. Fails with NONODE.

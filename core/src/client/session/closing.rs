@@ -41,7 +41,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             closing.responders.extend(responder);
             return;
         }
-        if responder.is_none() && self.is_resume_pending() && self.pending.queued() == 0 {
+        if responder.is_none() && self.is_resume_pending() && !self.pending.has_queued_application_call() {
             // The client was dropped before it resumed the session. Leave the session open so that the application can
             // retry.
             return self.finish(State::Closed, false);

@@ -56,6 +56,11 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
         self.queued.len()
     }
 
+    /// Returns whether any unsent request is a call that the application made.
+    pub(crate) fn has_queued_application_call(&self) -> bool {
+        self.queued.iter().any(|request| matches!(request.special, None | Some(SessionControlRequestKind::Auth)))
+    }
+
     /// Returns the number of requests that await a reply.
     pub(crate) fn outstanding(&self) -> usize {
         self.outstanding.len()

@@ -77,6 +77,8 @@ pub(crate) enum SessionControlRequestKind {
     Auth,
     /// A watch removal, which is valid only on the current connection.
     RemoveWatch,
+    /// The `exists` call with which a new client checks its chroot. The application did not make this call.
+    ChrootCheck,
     /// The `closeSession` request.
     Close,
 }

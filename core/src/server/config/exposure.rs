@@ -17,12 +17,20 @@ const MODIFY_PERMS: Perms = Perms::CREATE.union(Perms::DELETE).union(Perms::ADMI
 pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &DataTree) {
     if let Some(address) = addresses_without_client_auth(config, plain).find(|address| is_open(config, *address, tree))
     {
-        tracing::warn!(
-            %address,
-            "any client that reaches this address can create or delete znodes below /: set an ACL on / \
-             (`menagerie cli setAcl /`), require authentication (sessionRequireClientSASLAuth), or restrict \
-             network access"
-        );
+        if config.auth.skip_acl {
+            tracing::warn!(
+                %address,
+                "any client that reaches this address can read or change any znode, because ACLs are not checked: \
+                 remove skipACL, require authentication (sessionRequireClientSASLAuth), or restrict network access"
+            );
+        } else {
+            tracing::warn!(
+                %address,
+                "any client that reaches this address can create or delete znodes below /: set an ACL on / \
+                 (`menagerie cli setAcl /`), require authentication (sessionRequireClientSASLAuth), or restrict \
+                 network access"
+            );
+        }
     }
     let is_on_network = plain.into_iter().chain(config.tls.client_address).any(|address| !address.ip().is_loopback());
     if is_on_network && config.zookeeper_session_passwords {
@@ -100,7 +108,7 @@ mod tests {
         assert!(!is_open(&config, everywhere, &tree));
     }
 
-    /// Regression test: the warning advised only an ACL on `/`, which has no effect with `skipACL=yes`.
+    /// Regression test: the warning advised setting an ACL on `/`, which has no effect with `skipACL=yes`.
     #[test]
     fn warning_names_skip_acl_if_acls_are_not_checked() {
         let mut config = ServerConfig::default();

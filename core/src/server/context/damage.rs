@@ -26,7 +26,8 @@ const REFUSAL_EXPLANATION: &str = "this member refuses the leader, whose history
 pub(crate) struct DataLossStatus {
     /// Whether this member may have lost data.
     pub(crate) is_history_lost: bool,
-    /// The explanation for the operator, or `None` if no member is known to have lost data or to refuse a leader.
+    /// The explanation for the operator, or `None` unless this member may have lost data, refuses a leader, or sees no
+    /// safe quorum.
     pub(crate) explanation: Option<String>,
     /// The active configuration, with which the member restarts.
     pub(crate) members: Option<EnsembleConfig>,

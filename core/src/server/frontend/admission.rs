@@ -143,7 +143,7 @@ impl ConnectionPermit {
         allowed
     }
 
-    /// Records that a client at this address closed its session.
+    /// Records that a client at this address closed its session, or did not get a session that was counted.
     pub(crate) fn record_session_closed(&self) {
         if let Some(address) = self.limiter.lock().by_address.get_mut(&self.address) {
             let [this, before] = &mut address.sessions;

@@ -18,7 +18,7 @@ use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit
 use super::client_port::ClientPorts;
 use super::connection::{
     ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeDecision, catch_up_for_resume,
-    check_resume, take_word,
+    check_resume, describe_frame_error, take_word,
 };
 use crate::replica::ConnId;
 use crate::server::ServerContext;
@@ -318,7 +318,8 @@ impl SessionHandshake<'_> {
             return Err(ClosedBy::Client);
         }
         self.admit(&request)?;
-        if request.session_id == 0 {
+        let is_new = request.session_id == 0;
+        if is_new {
             tokio::select! {
                 () = self.count_session() => {}
                 () = handle.closed() => return Err(ClosedBy::Server),
@@ -333,6 +334,18 @@ impl SessionHandshake<'_> {
                 return self.send_response(&response, since_ms).await;
             }
         }
+        let response = self.request_session(request).await;
+        if is_new && response.is_err() {
+            // The client got no session, so its retries must not use up the limit of its address.
+            self.permit.record_session_closed();
+        }
+        self.send_response(&response?, since_ms).await
+    }
+
+    /// Passes a connect request to the replica and returns its response. Fails if the connection is rejected or closed
+    /// first, for example because there is no leader.
+    async fn request_session(&self, request: ConnectRequest) -> Result<ConnectResponse, ClosedBy> {
+        let handle = self.handle;
         if self.context.auth.has_required_auth(&handle.ids()) {
             keep(self.context, handle, self.slot)?;
         }
@@ -343,7 +356,7 @@ impl SessionHandshake<'_> {
             () = handle.closed() => return Err(ClosedBy::Server),
         };
         let OutgoingMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
-        self.send_response(&response, since_ms).await
+        Ok(response)
     }
 
     /// Returns whether the client has already closed the connection. A client that timed out resumes its session on a
@@ -465,6 +478,7 @@ impl SessionHandshake<'_> {
                     return Err(ClosedBy::Server);
                 }
                 Err(error) => {
+                    let error = describe_frame_error(error, self.context.config.jute_maxbuffer);
                     tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that sent a bad frame");
                     return Err(ClosedBy::Server);
                 }

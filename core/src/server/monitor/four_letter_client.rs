@@ -13,8 +13,7 @@ use crate::wire::{HostPort, frame};
 #[cfg(feature = "tls")]
 use crate::security::tls::{ReloadingConnector, TlsFailure};
 
-/// Maximum response size in bytes; a longer response is truncated. Enough for the `cons` output of about 40,000
-/// connections.
+/// Maximum response size in bytes. Enough for the `cons` output of about 40,000 connections.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 
 /// A client for four-letter-word commands.
@@ -46,6 +45,9 @@ impl FourLetterClient {
 
     /// Sends `word` to the server at `address` and returns its response. Fails on a connection or TLS error, and with
     /// `io::ErrorKind::TimedOut` if the whole exchange takes longer than `timeout`.
+    ///
+    /// Of a response above 8 MiB, returns the complete lines within that limit and logs a warning. Only lists such as
+    /// `cons` get that long, and a partial list is more useful than none.
     pub async fn query(&self, address: &HostPort, word: &str, timeout: Duration) -> io::Result<String> {
         let timed_out = |_| {
             io::Error::new(io::ErrorKind::TimedOut, format!("no answer to `{word}` within {} s", timeout.as_secs()))
@@ -56,25 +58,35 @@ impl FourLetterClient {
     async fn connect_and_query(&self, address: &HostPort, word: &str) -> io::Result<String> {
         let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
         match self {
-            FourLetterClient::Plain => query_stream(stream, word).await,
+            FourLetterClient::Plain => query_stream(stream, address, word).await,
             #[cfg(feature = "tls")]
             FourLetterClient::Tls(connector) => {
-                let response = async { query_stream(connector.connect(stream, &address.host).await?, word).await };
+                let response =
+                    async { query_stream(connector.connect(stream, &address.host).await?, address, word).await };
                 Box::pin(response).await.map_err(|error| io::Error::other(TlsFailure::describe(&error)))
             }
         }
     }
 }
 
-async fn query_stream(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &str) -> io::Result<String> {
+async fn query_stream(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    address: &HostPort,
+    word: &str,
+) -> io::Result<String> {
     stream.write_all(word.as_bytes()).await?;
     stream.flush().await?;
-    let mut answer = String::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut answer).await?;
-    if frame::is_tls(answer.as_bytes()) {
+    let mut answer = Vec::new();
+    stream.take(MAX_RESPONSE_BYTES + 1).read_to_end(&mut answer).await?;
+    if frame::is_tls(&answer) {
         return Err(io::Error::other("the port requires TLS: pass --client-configuration"));
     }
-    Ok(answer)
+    if answer.len() as u64 > MAX_RESPONSE_BYTES {
+        tracing::warn!(%address, word, limit = MAX_RESPONSE_BYTES, "four-letter word response too long; truncating");
+        answer.pop();
+        answer.truncate(answer.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+    }
+    String::from_utf8(answer).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 #[cfg(test)]

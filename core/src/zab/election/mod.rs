@@ -379,7 +379,8 @@ impl FastLeaderElection {
         }
     }
 
-    /// Returns the voters that cannot help to elect a leader, if any voter is known to have lost its history.
+    /// Returns the voters that cannot help to elect a leader, if a voter is known to have lost its history and the
+    /// intact voters that respond do not form a quorum.
     pub(super) fn missing_votes(&self) -> Option<MissingVotes> {
         self.monitor.missing_votes(self.me, self.has_history(), &self.quorums)
     }

@@ -39,10 +39,10 @@ impl fmt::Display for MissingVotes {
         if !self.silent.is_empty() {
             write!(f, ", and members {:?} do not respond and may have the only copy", self.silent)?;
         }
-        let advice = match (self.is_quorum_possible, self.silent.is_empty()) {
-            (true, true) => return Ok(()),
-            (true, false) => "Start or reconnect them. Only if that is impossible",
-            (false, _) => "Too few intact members remain for a quorum. Start every member that can run. Then",
+        let advice = if self.is_quorum_possible {
+            "Start or reconnect them. Only if that is impossible"
+        } else {
+            "Too few intact members remain for a quorum. Start every member that can run. Then"
         };
         write!(
             f,
@@ -85,7 +85,8 @@ impl ElectionMonitor {
         self.without_history.clear();
     }
 
-    /// Returns the voters that cannot help to elect a leader, if any voter is known to have lost its history.
+    /// Returns the voters that cannot help to elect a leader, if a voter is known to have lost its history and the
+    /// intact voters that respond do not form a quorum.
     pub(super) fn missing_votes(
         &self,
         me: ServerId,
@@ -93,8 +94,12 @@ impl ElectionMonitor {
         quorums: &RequiredQuorums,
     ) -> Option<MissingVotes> {
         let is_lost = |id: ServerId| if id == me { !has_history } else { self.without_history.contains(&id) };
+        let is_responsive = |id: ServerId| id == me || self.responsive.contains(&id);
+        if quorums.are_met(|id| is_responsive(id) && !is_lost(id)) {
+            return None;
+        }
         let (without_history, mut silent): (Vec<_>, Vec<_>) = quorums.voters().into_iter().partition(|id| is_lost(*id));
-        silent.retain(|id| *id != me && !self.responsive.contains(id));
+        silent.retain(|id| !is_responsive(*id));
         let is_quorum_possible = quorums.are_met(|id| !is_lost(id));
         (!without_history.is_empty()).then_some(MissingVotes { without_history, silent, is_quorum_possible })
     }

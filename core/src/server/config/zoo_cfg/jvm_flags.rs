@@ -23,7 +23,6 @@ const FILE_ONLY_KEYS: &[&str] = &[
     "maxSessionTimeout",
     "metricsProvider.",
     "minSessionTimeout",
-    "multiAddress.",
     "observerMasterPort",
     "oraclePath",
     "peerType",

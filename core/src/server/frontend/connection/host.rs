@@ -40,7 +40,7 @@ pub(super) struct RequestMetadata {
     /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
     body: Bytes,
     /// Details of a write for the audit log, if auditing is enabled.
-    audit: Option<Box<AuditedRequest>>,
+    audit: Option<Box<AuditedWrite>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
     permit: WritePermit,
     /// The share of a forwarded write in the connection's [`WriteWindow`]. Zero for all other requests.
@@ -51,6 +51,14 @@ pub(super) struct RequestMetadata {
     is_scheduled: bool,
     /// The request's share of `largeRequestMaxBytes`, released on drop.
     _large_request: Option<LargeRequestPermit>,
+}
+
+/// A pending write that will be audited.
+#[derive(Debug)]
+struct AuditedWrite {
+    request: AuditedRequest,
+    /// The connection's identities when the write arrived, with which it runs. A later login must not be listed.
+    ids: Arc<[Id]>,
 }
 
 /// The parts of a connection that its request pipeline calls into.
@@ -187,7 +195,7 @@ impl ConnectionContext {
     /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
     pub(super) fn audit_unanswered(&self, tag: &RequestMetadata) {
         let Some(write) = &tag.audit else { return };
-        for record in write.unanswered(|operation, result| self.audit_record(operation, result)) {
+        for record in write.request.unanswered(|operation, result| self.audit_record(&write.ids, operation, result)) {
             self.context.audit.log(|| record);
         }
     }
@@ -196,19 +204,18 @@ impl ConnectionContext {
     pub(super) fn audit_login(&self, scheme: &str, name: &str, code: ErrorCode) {
         let result =
             if code == ErrorCode::Ok { audit::AuditOutcome::Success } else { audit::AuditOutcome::Failure(code) };
-        self.context.audit.log(|| self.audit_record("login", result).identity(scheme, name));
+        self.context.audit.log(|| self.audit_record(&self.ids, "login", result).identity(scheme, name));
     }
 
-    fn audit_record(&self, operation: &'static str, result: audit::AuditOutcome) -> AuditRecord {
+    fn audit_record(&self, ids: &[Id], operation: &'static str, result: audit::AuditOutcome) -> AuditRecord {
         let record =
             |ids: &[Id]| AuditRecord::for_client(self.session, ids, self.handle.remote.ip(), operation, result);
         let has_wrong_super = |ids: &[Id]| auth::is_wrong_super_password(&self.context.auth, ids);
-        if !has_wrong_super(&self.ids[..]) {
-            return record(&self.ids[..]);
+        if !has_wrong_super(ids) {
+            return record(ids);
         }
         // A wrong password yields an ordinary identity with the super user's name, which the log must not show.
-        let others: Vec<Id> =
-            self.ids.iter().filter(|id| !has_wrong_super(std::slice::from_ref(*id))).cloned().collect();
+        let others: Vec<Id> = ids.iter().filter(|id| !has_wrong_super(std::slice::from_ref(*id))).cloned().collect();
         record(&others[..])
     }
 }
@@ -248,7 +255,7 @@ impl PipelineHost for ConnectionContext {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
-            .map(Box::new);
+            .map(|request| Box::new(AuditedWrite { request, ids: Arc::clone(&self.ids) }));
         // A small slice would keep the whole input allocation alive for as long as the request is pending.
         if REQUEST_HEADER_BYTES + body.len() < self.input_capacity / 2 {
             let arena_bytes = (body.len() + self.input.len()).min(MAX_SHARED_BODY_BYTES);
@@ -347,7 +354,8 @@ impl PipelineHost for ConnectionContext {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
-            for record in write.answered(&reply, |operation, result| self.audit_record(operation, result)) {
+            let new_record = |operation, result| self.audit_record(&write.ids, operation, result);
+            for record in write.request.answered(&reply, new_record) {
                 self.context.audit.log(|| record);
             }
         }
@@ -385,8 +393,8 @@ impl PipelineHost for ConnectionContext {
 
     fn on_refused(&mut self, tag: &RequestMetadata, code: ErrorCode) {
         if let Some(write) = &tag.audit {
-            let record = |operation, result| self.audit_record(operation, result);
-            self.context.audit.log(|| write.refused(code, record));
+            let record = |operation, result| self.audit_record(&write.ids, operation, result);
+            self.context.audit.log(|| write.request.refused(code, record));
         }
     }
 

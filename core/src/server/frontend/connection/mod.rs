@@ -25,6 +25,7 @@ use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
 use crate::server::context::socket::ClientSocket;
 use crate::server::context::throttle::MemoryReservation;
 use crate::server::mailbox::LoopEvent;
+use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestGate;
 use host::{ConnectionContext, RequestMetadata};
@@ -269,6 +270,7 @@ impl ClientConnection {
                 }
                 Ok(None) => break,
                 Err(error) => {
+                    let error = describe_frame_error(error, self.host.context.config.jute_maxbuffer);
                     tracing::warn!(remote = %self.host.handle.remote, %error, "invalid frame; closing connection");
                     self.pipeline.close();
                 }
@@ -362,6 +364,15 @@ impl Drop for ClientConnection {
             self.host.context.metrics.stale_requests.add(stale);
             self.host.context.metrics.stale_requests_dropped.add(stale);
         }
+    }
+}
+
+/// Describes an invalid frame from a client. If the frame is too long, names the limit that applied.
+pub(super) fn describe_frame_error(error: FrameError, jute_maxbuffer: usize) -> String {
+    match error {
+        FrameError::TooLong { limit, .. } if limit == jute_maxbuffer => format!("{error} (jute.maxbuffer)"),
+        FrameError::TooLong { .. } => format!("{error} (fixed for a connect request and before a required login)"),
+        _ => error.to_string(),
     }
 }
 

@@ -783,3 +783,11 @@ fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     next.queue(event(1));
     assert!(!is_closed(&next));
 }
+
+/// Regression test: the log named `jute.maxbuffer` for a frame that exceeded the fixed limit before a login.
+#[test]
+fn frame_error_names_the_limit_that_applied() {
+    let describe = |limit| describe_frame_error(FrameError::TooLong { length: 2 << 20, limit }, 1 << 20);
+    assert!(describe(1 << 20).ends_with("1048576 bytes (jute.maxbuffer)"));
+    assert!(describe(MAX_UNAUTHENTICATED_FRAME_BYTES).ends_with("before a required login)"));
+}
