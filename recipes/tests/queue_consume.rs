@@ -172,3 +172,33 @@ async fn session_expiry_cancels_the_handler_and_the_consumer_continues() -> Test
     assert!(soon("the consumer ends", running).await??.is_err());
     Ok(())
 }
+
+/// Regression test: after the consumer had waited for its other handlers, it started the prefetched items first and
+/// handed the last delivery back again. That repeated for as long as the queue had other items.
+#[tokio::test]
+async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2).prefetch(1);
+    put(&queue, &["suspect"]).await?;
+    let suspect = queue.take().await?;
+    let item = suspect.item().to_owned();
+    let czxid = async || Ok(client.exists(&item).await?.map(|stat| stat.czxid));
+    let created = client.exists(&item).await?.map(|stat| stat.czxid);
+    suspect.nack().await?;
+    queue.put(&"slow".to_owned()).priority(-1).await?;
+    put(&queue, &["later"]).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let gate = Arc::new(Semaphore::new(0));
+    let handler_gate = Arc::clone(&gate);
+    let consumer = queue.consume(2, async move |job: String, _| {
+        started.send(job)?;
+        Ok(handler_gate.acquire().await.map(drop)?)
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("a handler starts", starts.recv()).await?.as_deref(), Some("slow"));
+    eventually("the item is handed back", czxid, |czxid: &Option<Zxid>| *czxid != created).await?;
+    gate.add_permits(1);
+    assert_eq!(soon("the next handler starts", starts.recv()).await?.as_deref(), Some("suspect"));
+    running.abort();
+    Ok(())
+}

@@ -328,3 +328,22 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }
+
+/// Regression test: after a lost reply, a producer that may not list the queue got `NOAUTH`, although its item had been
+/// added.
+#[tokio::test]
+async fn put_without_read_permission_succeeds_after_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, QueueLayout::Curator).parents(ParentPolicy::Persistent);
+    // Create the directories first, so that the fault hits a put that is applied.
+    put(&queue, &["first"]).await?;
+    service.set_permissions(&path, "cda").await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    let outcome = soon("`put` returns", put(&queue, &["second"])).await?;
+    service.set_permissions(&path, "crwda").await?;
+    outcome?;
+    assert!(!proxy.is_armed());
+    assert_eq!(drain_synced(&client, &queue).await?, ["first", "second"]);
+    Ok(())
+}

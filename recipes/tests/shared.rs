@@ -8,7 +8,7 @@ use crate::support::{
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::shared::{SharedValue, ValueChange, ValueChangeStream, VersionedValue};
 use menagerie_recipes::{Error, ParentPolicy, with_client};
@@ -223,5 +223,19 @@ async fn streams_and_receivers_that_are_dropped_leave_no_watch() -> TestResult {
     eventually("a watch is set", || service.watches(), |count| *count > 0).await?;
     drop((changes, receiver));
     service.assert_no_watches().await?;
+    Ok(())
+}
+
+/// Regression test: opening an existing value failed with `NOAUTH` unless the client could create children of its
+/// parent, so a process with read-only access could not read its configuration.
+#[tokio::test]
+async fn existing_value_opens_without_create_permission() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (parent, path) = (service.path("config"), service.path("config/limit"));
+    SharedValue::open(&path, 1).on(&client).await?;
+    service.set_permissions(&parent, "rda").await?;
+    assert_eq!(SharedValue::open(&path, 2).on(&client).await?.get().await?.value, 1);
+    let missing = SharedValue::open(service.path("config/missing"), 1).on(&client).await;
+    assert!(matches!(&missing, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{missing:?}");
     Ok(())
 }
