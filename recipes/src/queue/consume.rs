@@ -261,6 +261,8 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
                 slot.merge(others);
                 return Ok(Some((delivery, slot)));
             }
+            // Prefetched items would otherwise start first after the wait, and this item would never get to run alone.
+            prefetcher.release_prefetched();
             // Do not hold the item while the other handlers finish, because one of them may crash.
             ignore_loss(delivery.hand_back().await)?;
             let others = tokio::time::timeout(ISOLATION_TIMEOUT, self.acquire_slots(self.concurrency - 1)).await;

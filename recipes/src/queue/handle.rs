@@ -284,7 +284,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// A crash counts as a delivery of every item that was running. So that an item that crashes its consumer does not
     /// send other items to the dead letters, an item that has been delivered before runs alone on its last delivery. It
-    /// waits up to 30 seconds for the other handlers of this consumer.
+    /// waits up to 30 seconds for the other handlers of this consumer, which releases its prefetched items meanwhile.
     ///
     /// The closure is cloned for each call, so it can capture state with `async move` if that state is `Clone`. It is
     /// called once for each payload of a [batch](Delivery::payloads).

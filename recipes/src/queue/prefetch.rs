@@ -49,6 +49,11 @@ impl<T: Send + Sync + 'static> Prefetcher<T> {
         }
     }
 
+    /// Releases the prefetched items in the background, so that the next delivery is the first free item again.
+    pub(super) fn release_prefetched(&mut self) {
+        self.claims.clear();
+    }
+
     async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<Delivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);

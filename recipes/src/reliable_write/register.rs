@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, Version};
-use menagerie_core::wire::{CreateMode, Stat, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Stat, path};
 use tracing::debug;
 
 use super::exactly_once::ExactlyOnceWrite;
@@ -58,6 +58,10 @@ impl<'a> CasRegister<'a> {
             match until_answered(|| self.client.create(self.path, data.clone(), CreateMode::Persistent)).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_node_exists() => return Ok(()),
+                // The server checks the CREATE permission before existence, so the znode may already exist.
+                Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                    return if self.read_latest().await?.is_some() { Ok(()) } else { Err(error.into()) };
+                }
                 Err(error) if error.is_no_node() => {
                     parents::create_missing_parents(self.client, path::parent(self.path), self.parents, error).await?;
                 }

@@ -71,7 +71,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
     }
 
     /// Renumbers the znodes in `created` that got an overflowed number. If `created` is `None` because the reply was
-    /// lost, checks all children.
+    /// lost, checks all children, provided that they can be listed.
     pub(crate) async fn renumber_overflowed(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
         match self.renumber_all(created).await {
             // The append has been applied. Reporting the expiry would make the caller repeat it in the next session.
@@ -83,7 +83,11 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
     async fn renumber_all(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(name_of).collect(),
-            None => children_or_empty(self.client, self.directory).await?,
+            // The append has been applied, so it must not fail only because this client cannot list the directory.
+            None => children_or_empty(self.client, self.directory).await.unwrap_or_else(|error| {
+                debug!(path = self.directory, %error, "cannot check for overflowed sequence numbers");
+                Vec::new()
+            }),
         };
         let mut overflowed: Vec<_> = names.into_iter().filter_map(|name| Some(((self.number)(&name)?, name))).collect();
         overflowed.retain(|(number, _)| is_overflowed(*number));
