@@ -77,6 +77,28 @@ async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestRe
     Ok(())
 }
 
+/// Regression test: a waiter on a lagging server read the zero of a latch that had been deleted for reuse, and passed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_on_a_lagging_server_does_not_pass_a_reset_latch() -> TestResult {
+    let service = TestService::ensemble(3).await?;
+    let ensemble = service.members().ok_or("no ensemble")?;
+    let leader = ensemble.leader().await;
+    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let (fast, slow) = (service.client_at(leader).await?, service.client_at(follower).await?);
+    let path = service.path("latch");
+    let (counting, waiting) = (Latch::at(&path, 1).on(&fast), Latch::at(&path, 1).on(&slow));
+    assert_eq!(counting.count_down().await?, 0);
+    slow.sync("/").await?;
+    service.lag(follower).await?;
+    fast.delete(&path, Version::Any).await?;
+    let waited = waiting.wait().timeout(Duration::from_millis(500)).await;
+    assert!(matches!(waited, Err(Error::Timeout { .. })), "{waited:?}");
+    service.catch_up();
+    assert_eq!(counting.count_down().await?, 0);
+    soon("the waiter is released", waiting.wait().into_future()).await??;
+    Ok(())
+}
+
 #[tokio::test]
 async fn malformed_count_is_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;

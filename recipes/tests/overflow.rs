@@ -142,6 +142,23 @@ async fn queue_position_is_kept_after_sequence_overflow() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a holder replaced its znode after a waiter had listed the queue, but before the waiter read that
+/// znode's czxid. The waiter saw neither znode, and acquired the lock too.
+#[tokio::test]
+async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/rw", i32::MAX)]).await?;
+    let client = preloaded.service.client().await?;
+    let writer = RwLock::write("/rw").on(&client).await?;
+    let next = RwLock::write("/rw").on(&client).enqueue().await?;
+    // The first poll sends the listing, so the server handles it before the downgrade.
+    let mut position = Box::pin(next.position());
+    assert!(futures_util::poll!(&mut position).is_pending());
+    let reader = writer.downgrade().await?;
+    assert_eq!(position.await?, 1, "the reader still holds the lock");
+    reader.release().await?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn names_are_unique_and_increasing_after_sequence_overflow() -> TestResult {
     let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;

@@ -114,6 +114,19 @@ async fn contender_with_an_unreadable_znode_backs_off() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a leader whose resignation was refused campaigned again, and waited forever behind its own znode.
+#[tokio::test]
+async fn election_run_fails_if_its_resignation_is_refused() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("leader"));
+    service.create_znode(&path).await?;
+    service.set_permissions(&path, "crwa").await?;
+    let work = |_| std::future::ready(ControlFlow::<()>::Continue(()));
+    let refused = soon("the run ends", Election::run(&path, "host-1", work).on(&client).into_future()).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
 /// Serves one session as an empty read-only server, and counts its requests.
 async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestResult {
     let (mut stream, _) = listener.accept().await?;

@@ -316,3 +316,23 @@ async fn upgrade_and_downgrade_do_not_restart_the_lease() -> TestResult {
     assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
     Ok(())
 }
+
+/// Regression test: the lease did not run during a downgrade, so a slow downgrade extended it.
+#[tokio::test]
+async fn slow_downgrade_does_not_extend_the_lease() -> TestResult {
+    const LEASE: Duration = Duration::from_secs(20);
+    const STEP: Duration = Duration::from_secs(11);
+    let (service, client) = start_with_client().await?;
+    let writer = RwLock::write(service.path("lock")).on(&client).lease(LEASE).await?;
+    let clock = PausedClockGuard::stop()?;
+    let mut downgrade = Box::pin(writer.downgrade());
+    assert!(futures_util::poll!(&mut downgrade).is_pending());
+    clock.advance(STEP).await;
+    let reader = downgrade.await?;
+    assert!(reader.is_valid());
+    clock.advance(STEP).await;
+    // One round trip lets the expired timers run.
+    client.exists("/").await?;
+    assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
+    Ok(())
+}
