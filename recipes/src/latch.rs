@@ -112,6 +112,8 @@ impl Latch {
 
     async fn wait_for_zero(&self) -> Result<(), Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
+        // Sync first: a lagging server may still show the zero of a latch that has been deleted for reuse.
+        until_answered(|| client.sync(&self.path)).await?;
         loop {
             match until_answered(|| client.get_data_and_watch(&self.path)).await {
                 Ok((data, _, _)) if self.decode(&data)? == 0 => return Ok(()),

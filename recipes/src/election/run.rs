@@ -154,7 +154,8 @@ where
     ///
     /// # Errors
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
-    /// - [`Error::Client`] if the client was closed or the server rejects a request.
+    /// - [`Error::Client`] if the client was closed or the server rejects a request. If it rejects the resignation
+    ///   after `ControlFlow::Continue`, the leader's znode remains until the session ends.
     ///
     /// Session expiry is not an error: the run continues in a new session.
     ///
@@ -270,8 +271,11 @@ where
         };
         // Resigning can take long while disconnected, so update the role first.
         set_role(CandidateRole::Absent);
-        if let Err(error) = leadership.resign().await {
-            debug!(%error, "resignation failed");
+        match leadership.resign().await {
+            // The znode still exists, so another campaign would wait behind it until the session ends.
+            Err(error @ Error::Client(_)) if done.is_continue() && !shutdown.is_requested() => return Err(error),
+            Err(error) => debug!(%error, "resignation failed"),
+            Ok(()) => {}
         }
         return Ok(done);
     }

@@ -5,6 +5,7 @@
 
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Zxid, path};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::naming::RwNamingScheme;
@@ -32,7 +33,8 @@ impl WriteGuard {
     pub async fn downgrade(self) -> Result<ReadGuard, Error> {
         let replacement = self.replacement(RwLockMode::Write, RwLockMode::Read)?;
         let RwLockGuard { held, params, .. } = self;
-        let (writer, token, hold_options) = (held.path().to_owned(), held.token(), held.remaining_options());
+        let (writer, token, mut hold_options) = (held.path().to_owned(), held.token(), held.remaining_options());
+        let began = Instant::now();
         let (client, old_cleanup) = held.into_parts();
         let cleanup = replacement.arm();
         let payload = params.payload.clone();
@@ -40,6 +42,8 @@ impl WriteGuard {
         replacement.apply(0, swap).await?;
         old_cleanup.disarm();
         let (node, node_loss) = replacement.watch().await?;
+        // The lease keeps running during the requests above, which take long if the client is disconnected.
+        hold_options.lease = hold_options.lease.map(|lease| lease.saturating_sub(began.elapsed()));
         let held = HeldResource::new(client, node, node_loss, cleanup, hold_options).with_token(token);
         debug!(path = held.path(), %token, "downgraded");
         Ok(RwLockGuard::new(held, params))

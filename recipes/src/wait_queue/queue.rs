@@ -331,15 +331,23 @@ pub(crate) async fn sorted_contenders(
         .map(|(_, name)| (path::join(directory, &name), name))
         .map(|(path, name)| (client.exists(&path), path, name))
         .collect();
+    let mut is_any_missing = false;
     for (reads, path, name) in reads {
-        // Skip contenders that left after the listing.
-        if let Some(stat) = await_or_retry(reads, || client.exists(&path)).await? {
-            queue.push((synthetic_number(stat.czxid, 0), name));
+        match await_or_retry(reads, || client.exists(&path)).await? {
+            Some(stat) => queue.push((synthetic_number(stat.czxid, 0), name)),
+            None => is_any_missing = true,
         }
+    }
+    if is_any_missing {
+        // A missing contender has either left or replaced its znode, as a downgrade or a reclaim does. List again to
+        // find the replacements. Their names contain synthetic numbers, so they need no further reads.
+        let current = contenders(naming, directory, children_or_empty(client, directory).await?)?;
+        queue.extend(current.into_iter().filter(|(number, _)| !is_overflowed(*number)));
     }
     // A replacement znode has the same number as the original. The name breaks the tie, so all clients see the same
     // order.
     queue.sort_unstable();
+    queue.dedup();
     Ok(queue.into_iter().map(|(_, name)| name).collect())
 }
 
