@@ -105,3 +105,16 @@ async fn recursive_set_acl_can_remove_read_permission() {
     let output = run_with_input(cli(&server.connect_string()), input);
     assert!(output.status.success() && output.stdout.ends_with(b": a\n"), "{output:?}");
 }
+
+/// Regression test: a failed `cd` kept the current znode if it was in upper case, had an unclosed quote, was not UTF-8
+/// or was run by `redo`. A following `deleteall .` deleted that znode.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_form_of_failed_cd_disables_relative_paths() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for cd in [&b"CD /missing"[..], b"cd '/missing", b"cd /\xff", b"redo 0"] {
+        let input = [&b"cd /missing\ncreate /keep\ncd /keep\n"[..], cd, &b"\ndeleteall .\n"[..]].concat();
+        let output = run_with_input(cli(&server.connect_string()), &input);
+        assert!(client.exists("/keep").await.unwrap().is_some(), "{}: {output:?}", cd.escape_ascii());
+    }
+}

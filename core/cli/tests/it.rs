@@ -1,6 +1,7 @@
 //! Tests of the `menagerie` program, built as one test binary.
 
 mod bench;
+mod closed_pipe;
 mod delete_all;
 mod fuzz_corpus;
 mod golden;

@@ -1,5 +1,5 @@
-//! Tests that `menagerie migrate --apply` handles a signal in the middle of a step. The ensemble is a stub that only
-//! answers four-letter words.
+//! Tests how `menagerie migrate --apply` handles unusable files, and a signal in the middle of a step. The ensemble is
+//! a stub that only answers four-letter words.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -82,5 +82,19 @@ fn signal_during_a_step_prints_rollback_instructions() {
         let stderr: Vec<_> = stderr.take(3).collect();
         assert!(stderr[0].ends_with("server.1 was being stopped"), "{stderr:?}");
         assert_eq!(stderr[1..], ["To roll back to Menagerie on the same files, run:", "  systemctl start menagerie"]);
+    }
+}
+
+/// Regression test: if the file was unreadable or described a standalone server, the plan had no step, so `--apply`
+/// printed "All members run Menagerie." and exited with 0.
+#[test]
+fn apply_fails_if_the_file_describes_no_member() {
+    let home = tempfile::tempdir().unwrap();
+    fs::write(home.path().join("standalone.cfg"), format!("dataDir={}\nclientPort=1\n", home.path().display()))
+        .unwrap();
+    for name in ["missing.cfg", "standalone.cfg"] {
+        let output = menagerie().arg("migrate").arg(home.path().join(name)).arg("--apply").output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(output.stdout.is_empty(), "{output:?}");
     }
 }

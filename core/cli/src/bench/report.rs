@@ -270,3 +270,20 @@ impl BenchReport {
 fn in_ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    /// Regression test: `bench lock` printed the headline of `bench watch`.
+    #[test]
+    fn lock_has_its_own_headline() {
+        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
+        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let report = BenchReport::new(&options, "lock", Histogram::new(3).unwrap(), Duration::ZERO, None);
+        assert_eq!(report.headline(), "lock: 32 connections contending for one lock");
+    }
+}

@@ -151,4 +151,14 @@ mod tests {
         let file = create(directory.path().join("app.jsonl").to_str().unwrap(), false).unwrap();
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
+
+    /// Regression test: `export -f` kept the mode of the file that it overwrote.
+    #[test]
+    fn overwritten_export_file_is_readable_by_its_owner_only() {
+        let mut old = tempfile::NamedTempFile::new().unwrap();
+        old.write_all(b"old").unwrap();
+        old.as_file().set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
+        let metadata = create(old.path().to_str().unwrap(), true).unwrap().metadata().unwrap();
+        assert_eq!((metadata.permissions().mode() & 0o777, metadata.len()), (0o600, 0));
+    }
 }

@@ -1,0 +1,49 @@
+//! Tests the exit code when the reader of standard output has closed the pipe, as `head` does.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::path::Path;
+
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::CreateMode;
+
+use crate::offline_files;
+use crate::program::menagerie;
+
+/// Runs the program in `directory`, with a standard output that has no reader.
+fn exit_code(directory: &Path, args: &str) -> Option<i32> {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    menagerie().current_dir(directory).args(args.split(' ')).stdout(writer).status().unwrap().code()
+}
+
+/// Regression test: a closed pipe gave exit code 0, although files were damaged or different, or nothing was truncated.
+#[test]
+fn closed_pipe_does_not_change_the_result_of_an_offline_tool() {
+    let home = offline_files::prepare();
+    for (args, code) in [
+        ("log verify flipped", 1),
+        ("snapshot verify snapshot/snapshot.26", 1),
+        ("snapshot compare whole/snapshot.26 whole/snapshot.4b", 1),
+        ("log verify whole", 0),
+        ("log dump whole", 0),
+        ("log truncate --to 0x30 --no-backup whole", 0),
+    ] {
+        assert_eq!(exit_code(home.path(), args), Some(code), "{args}");
+    }
+    assert!(!home.path().join("whole/log.4d").exists());
+}
+
+/// Regression test: a closed pipe gave exit code 0, although the subtrees differed or the import had conflicts.
+#[tokio::test(flavor = "multi_thread")]
+async fn closed_pipe_does_not_change_the_result_of_diff_or_import() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for (path, data) in [("/a", "one"), ("/b", "two")] {
+        client.create(path, data, CreateMode::Persistent).await.unwrap();
+    }
+    for (command, code) in [("diff /a /b", 1), ("export /a a.jsonl", 0), ("import a.jsonl /b", 1), ("ls /", 0)] {
+        let args = format!("cli --server {} {command}", server.connect_string());
+        assert_eq!(exit_code(home.path(), &args), Some(code), "{command}");
+    }
+}
