@@ -22,6 +22,7 @@ mod members;
 pub mod migrate;
 pub mod offline;
 mod owner;
+mod pipe;
 mod program;
 mod progress;
 pub mod shell;

@@ -17,7 +17,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const AFTER_HELP: &str = "\
 Without zoo.cfg or --server, uses the first available of: zoo.cfg in ZOO_CONF_DIR, MENAGERIE_CONNECT, 127.0.0.1:2181.
 
-Exit codes: 0 all of these servers pass, 1 at least one fails, 2 bad arguments.";
+Exit codes: 0 all of these servers pass; 1 at least one fails, or a configuration file or the
+connect string is invalid; 2 other bad arguments.";
 
 /// The arguments of `menagerie status`.
 #[derive(Debug, Clone, clap::Args)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use super::options::BenchOptions;
+use super::options::{BenchOptions, BenchWorkload};
 use super::process::{ResourceUsage, ThreadCpuTimes};
 
 /// The results of one benchmark run.
@@ -225,6 +225,9 @@ impl BenchReport {
             Some(MemoryBaseline::Sessions { .. }) => format!("sessions: {connections} idle"),
             None => match depth {
                 Some(depth) => format!("{workload}: {connections} connections × depth {depth}, {size} bytes"),
+                None if *workload == BenchWorkload::Lock.name() => {
+                    format!("{workload}: {connections} connections contending for one lock")
+                }
                 None => format!("{workload}: changes of {size} bytes, watched by {connections} connections"),
             },
         }

@@ -49,6 +49,7 @@ pub(super) async fn apply(
         let survey = interrupts.run_until_interrupted(surveyed).await.map_err(to_idle_error)?;
         let plan = plan(&survey, goal, &options.commands);
         let Some(step) = next_local_step(&plan, options.any_order)? else {
+            check_local_members(&survey, goal)?;
             reporter.finished(&plan);
             return Ok(());
         };
@@ -84,6 +85,24 @@ fn next_local_step(plan: &MigrationPlan, any_order: bool) -> Result<Option<&Migr
         Some(first) if first.id != own.id && !any_order => Err(MigrationError::OtherHostFirst(first.id)),
         _ => Ok(Some(own)),
     }
+}
+
+/// Fails unless every configuration file describes a member of the ensemble. Any other file gets no step in the plan,
+/// although its server has not been replaced.
+fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> Result<(), MigrationError> {
+    let non_member = survey.local.iter().find(|(id, _)| !survey.members.contains_key(*id));
+    if survey.invalid_files.is_empty() && non_member.is_none() {
+        return Ok(());
+    }
+    let mut found = findings::find(survey, goal);
+    if let Some((_, local)) = non_member
+        && !findings::has_blocker(&found)
+    {
+        let description = format!("{} does not describe a member of the ensemble", local.file.display());
+        let remedy = "pass the zoo.cfg of a member on this host".to_owned();
+        found.insert(0, MigrationFinding { severity: FindingSeverity::Blocker, member: None, description, remedy });
+    }
+    Err(MigrationError::Blocked(found))
 }
 
 /// Checks a member's data files on a blocking thread, so that signals are still handled while a large tree loads.

@@ -82,8 +82,8 @@ To enable all checks, set this on every member: 4lw.commands.whitelist=srvr,mntr
 Without `hash`, trees cannot be compared, and --apply refuses to start without --without-digests.
 
 Exit codes: 0 no blockers, or done; 1 blocked, or a step failed; 2 bad arguments; 3 no member is
-reachable. --apply exits with 130 after Ctrl-C and 143 after SIGTERM, and prints the rollback
-commands if a step was in progress.";
+reachable (1 with --apply). --apply exits with 130 after Ctrl-C and 143 after SIGTERM, and prints
+the rollback commands if a step was in progress.";
 
 #[cfg(test)]
 mod tests {

@@ -71,15 +71,15 @@ fn dump(
 /// Reports the damage and advances the reader to the next valid record.
 fn skip(tool: &OfflineToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result<(), Error> {
     tool.progress.finish_and_clear();
-    eprintln!("error: {error}");
+    note!("error: {error}");
     // If the record was intact but could not be decoded, the reader is already past it.
     if error.offset().is_some_and(|offset| offset < reader.offset()) {
         return Ok(());
     }
     let (from, path) = (reader.offset(), source::name(reader.path()));
     match reader.skip_corruption()? {
-        Some(to) => eprintln!("  skipped {} bytes of {path}, to byte {to}", to - from),
-        None => eprintln!("  no further valid records in {path}"),
+        Some(to) => note!("  skipped {} bytes of {path}, to byte {to}", to - from),
+        None => note!("  no further valid records in {path}"),
     }
     Ok(())
 }
@@ -116,5 +116,5 @@ fn report_log_end(tool: &mut OfflineToolContext<'_>, path: &Path, end: Option<&L
     tool.progress.finish_and_clear();
     // Flush first, so that the note follows the file's transactions when both streams go to one terminal.
     let _ = tool.out.flush();
-    eprintln!("{note}");
+    note!("{note}");
 }

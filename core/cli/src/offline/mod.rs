@@ -41,12 +41,14 @@ use indicatif::ProgressBar;
 use menagerie_core::storage::Disk;
 use read_only_disk::ReadOnlyDisk;
 
+use crate::pipe::IgnoreBrokenPipe;
+
 pub use options::{LogCommand, SnapshotCommand};
 
 /// The exit codes of the offline tools.
 pub mod exit_code {
-    /// Success: nothing is damaged, the snapshots are equal, or the requested change was made. Also returned if the
-    /// reader of standard output closed the pipe.
+    /// Success: nothing is damaged, the snapshots are equal, or the requested change was made. Also returned if
+    /// `dump` or `to-json` stops early because the reader of standard output closed the pipe.
     pub const OK: u8 = 0;
     /// Something is damaged or missing, or the snapshots differ.
     pub const DAMAGED: u8 = 1;
@@ -71,7 +73,7 @@ type OfflineToolResult = Result<bool, OfflineToolError>;
 /// Runs `menagerie log …` and returns the process exit code (see [`exit_code`]). Results go to standard output; notes,
 /// errors and progress go to standard error. Blocks the calling thread.
 pub fn run_log(command: &LogCommand) -> u8 {
-    run(|tool| match command {
+    run(matches!(command, LogCommand::Dump(_)), |tool| match command {
         LogCommand::Dump(options) => log_dump::run(tool, options),
         LogCommand::Verify(options) => log_verify::run(tool, options),
         LogCommand::Truncate(options) => log_truncate::run(tool, options),
@@ -81,7 +83,7 @@ pub fn run_log(command: &LogCommand) -> u8 {
 
 /// Runs `menagerie snapshot …`. Output and exit codes are as for [`run_log`].
 pub fn run_snapshot(command: &SnapshotCommand) -> u8 {
-    run(|tool| match command {
+    run(matches!(command, SnapshotCommand::Dump(_) | SnapshotCommand::ToJson(_)), |tool| match command {
         SnapshotCommand::Dump(options) => snapshot_dump::run(tool, options),
         SnapshotCommand::Verify(options) => snapshot_verify::run(tool, options),
         SnapshotCommand::Compare(options) => snapshot_compare::run(tool, options),
@@ -90,20 +92,24 @@ pub fn run_snapshot(command: &SnapshotCommand) -> u8 {
     })
 }
 
-fn run(work: impl FnOnce(&mut OfflineToolContext<'_>) -> OfflineToolResult) -> u8 {
+/// Runs a tool and returns its exit code. A closed pipe stops only a dump. The other tools run to the end, because
+/// their exit code reports a check or a change.
+fn run(is_dump: bool, work: impl FnOnce(&mut OfflineToolContext<'_>) -> OfflineToolResult) -> u8 {
     let progress = crate::progress::files();
-    let mut out = BufWriter::new(io::stdout().lock());
+    let stdout = io::stdout().lock();
+    let stdout: Box<dyn Write> = if is_dump { Box::new(stdout) } else { Box::new(IgnoreBrokenPipe(stdout)) };
+    let mut out = BufWriter::new(stdout);
     let disk = Arc::new(ReadOnlyDisk::new(progress.clone()));
     let outcome = work(&mut OfflineToolContext { disk, progress: progress.clone(), out: &mut out });
     progress.finish_and_clear();
     // Flush even on failure, so that partial results appear before the error message.
-    let flushed = out.flush().map_err(OfflineToolError::from);
+    let flushed = IgnoreBrokenPipe(&mut out).flush().map_err(OfflineToolError::from);
     match outcome.and_then(|is_ok| flushed.map(|()| is_ok)) {
         Ok(true) => exit_code::OK,
         Ok(false) => exit_code::DAMAGED,
         Err(failure) if failure.is_broken_pipe() => exit_code::OK,
         Err(failure) => {
-            eprintln!("error: {failure}");
+            note!("error: {failure}");
             failure.exit_code()
         }
     }

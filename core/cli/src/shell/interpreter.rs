@@ -84,7 +84,7 @@ impl Shell {
     /// # Errors
     /// Fails if the line cannot be parsed or the command fails. The shell remains usable.
     pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
-        let words = words::split(line).map_err(ShellError::usage)?;
+        let words = words::split(line).map_err(ShellError::usage).inspect_err(|_| self.on_invalid_line(line))?;
         if words.is_empty() {
             return Ok(ShellFlow::Continue);
         }
@@ -98,15 +98,33 @@ impl Shell {
     /// Fails if the command is invalid or does not succeed.
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
-        // After a failed `cd` in a script, forget the current znode. The script continues, and a relative command such
-        // as `deleteall .` must not apply to the previous znode.
-        if result.is_err()
-            && self.mode != ShellOutputDestination::Interactive
-            && words.first().is_some_and(|name| name == "cd")
-        {
-            self.directory.clear();
+        if result.is_err() && self.runs_cd(words) {
+            self.on_failed_cd();
         }
         result
+    }
+
+    /// Handles a line that cannot be run because it has an unclosed quote or is not UTF-8.
+    pub(super) fn on_invalid_line(&mut self, line: &str) {
+        if is_cd(line) {
+            self.on_failed_cd();
+        }
+    }
+
+    /// Returns whether `words` are a `cd`, valid or not, or a `redo` of one.
+    fn runs_cd(&self, words: &[String]) -> bool {
+        match parse_command(words, "/").map(|parsed| parsed.command) {
+            Ok(ShellCommand::Redo { number }) => self.history.get(number).is_some_and(|line| is_cd(line)),
+            _ => words.first().is_some_and(|name| name.eq_ignore_ascii_case("cd")),
+        }
+    }
+
+    /// Forgets the current znode in a script. The script continues, and a relative command such as `deleteall .` must
+    /// not apply to the previous znode.
+    fn on_failed_cd(&mut self) {
+        if self.mode != ShellOutputDestination::Interactive {
+            self.directory.clear();
+        }
     }
 
     async fn parse_and_run(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
@@ -235,6 +253,11 @@ impl Shell {
         self.options = options;
         Ok(())
     }
+}
+
+/// Returns whether `line` is a `cd` command, valid or not.
+fn is_cd(line: &str) -> bool {
+    words::split_partial(line).first().is_some_and(|word| word.text.eq_ignore_ascii_case("cd"))
 }
 
 /// Returns whether `line` is an `addauth` command, whose arguments must be neither printed nor saved.

@@ -11,6 +11,13 @@ pub(super) struct LineReader<R> {
     has_failed: bool,
 }
 
+/// A line that could not be read, or that is not UTF-8.
+pub(super) struct UnreadableLine {
+    /// The line, with invalid bytes replaced. Empty after an I/O error.
+    pub(super) text: String,
+    pub(super) error: ShellError,
+}
+
 impl<R: AsyncBufRead + Unpin> LineReader<R> {
     pub(super) fn new(input: R) -> Self {
         Self { input, number: 0, has_failed: false }
@@ -19,7 +26,7 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
     /// Returns the next line without its terminator.
     ///
     /// A line that is not UTF-8 yields an error, and reading continues. An I/O error ends the input.
-    pub(super) async fn next(&mut self) -> Option<Result<String, ShellError>> {
+    pub(super) async fn next(&mut self) -> Option<Result<String, UnreadableLine>> {
         if self.has_failed {
             return None;
         }
@@ -29,14 +36,16 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
             Ok(_) => self.number += 1,
             Err(error) => {
                 self.has_failed = true;
-                return Some(Err(ShellError::usage(format_args!("cannot read the commands: {error}"))));
+                let error = ShellError::usage(format_args!("cannot read the commands: {error}"));
+                return Some(Err(UnreadableLine { text: String::new(), error }));
             }
         }
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let number = self.number;
-        Some(std::str::from_utf8(line).map(str::to_owned).map_err(|_| {
-            ShellError::usage(format_args!("line {number} is not UTF-8; use -b to give binary data as base64"))
+        Some(std::str::from_utf8(line).map(str::to_owned).map_err(|_| UnreadableLine {
+            text: String::from_utf8_lossy(line).into_owned(),
+            error: ShellError::usage(format_args!("line {number} is not UTF-8; use -b to give binary data as base64")),
         }))
     }
 }

@@ -40,7 +40,7 @@ use tokio::runtime::Handle;
 
 use command::ShellCommand;
 use connect::{wait_for_outage, wait_for_session};
-use lines::LineReader;
+use lines::{LineReader, UnreadableLine};
 use parser::parse_command;
 use style::TerminalStyle;
 
@@ -173,10 +173,17 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
 
 async fn run_line(
     shell: &mut Shell,
-    line: Result<String, ShellError>,
+    line: Result<String, UnreadableLine>,
     out: OutputWriter<'_>,
 ) -> Result<ShellFlow, ShellError> {
-    let flow = shell.run_line(&line?, out).await?;
+    let line = match line {
+        Ok(line) => line,
+        Err(UnreadableLine { text, error }) => {
+            shell.on_invalid_line(&text);
+            return Err(error);
+        }
+    };
+    let flow = shell.run_line(&line, out).await?;
     out.flush()?;
     Ok(flow)
 }

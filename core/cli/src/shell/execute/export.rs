@@ -1,7 +1,7 @@
 //! The `export` command, which writes a subtree as JSON Lines.
 
 use std::io::{BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 
 use serde_json::json;
 
@@ -10,6 +10,7 @@ use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ZnodeRecord};
 use super::{CommandRunner, ShellExecutionError};
+use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputFormat, OutputWriter};
 
@@ -41,7 +42,7 @@ impl CommandRunner<'_> {
                     .await
                     .map_err(|failure| with_file_name(name, failure))?;
                 file.flush().map_err(|error| with_file_name(name, error.into()))?;
-                self.print_exported(name, &totals, out)?;
+                self.print_exported(name, &totals, &mut IgnoreBrokenPipe(out))?;
                 totals
             }
         };
@@ -122,13 +123,29 @@ async fn write_all(
 fn create(name: &str, replace: bool) -> Result<std::fs::File, ShellError> {
     let mut options = std::fs::OpenOptions::new();
     // Like a backup, an export holds ACL-protected data and the password hashes in ACLs.
-    options.write(true).truncate(true).create(true).create_new(!replace).mode(0o600);
-    options.open(name).map_err(|error| match error.kind() {
+    options.write(true).truncate(false).create(true).create_new(!replace).mode(0o600);
+    let file = options.open(name).map_err(|error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => {
             ShellError::usage(format_args!("{name} already exists; use -f to overwrite it"))
         }
         _ => ShellError::usage(format_args!("cannot create {name}: {error}")),
-    })
+    })?;
+    if replace {
+        restrict_and_truncate(&file).map_err(|error| {
+            ShellError::usage(format_args!("cannot overwrite {name} with mode 0600: {error}; remove it first"))
+        })?;
+    }
+    Ok(file)
+}
+
+/// Sets the mode of a regular file to 0600 and empties it. The mode given to `open` applies only to a new file. Devices
+/// and pipes are left unchanged.
+fn restrict_and_truncate(file: &std::fs::File) -> std::io::Result<()> {
+    if file.metadata()?.is_file() {
+        file.set_permissions(std::fs::Permissions::from_mode(0o600))?;
+        file.set_len(0)?;
+    }
+    Ok(())
 }
 
 fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionError {
@@ -141,8 +158,6 @@ fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionErr
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]

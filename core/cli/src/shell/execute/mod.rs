@@ -23,6 +23,7 @@ use super::error::ShellError;
 use super::options::ShellOptions;
 use super::output::{OutputFormat, OutputWriter};
 use super::watches::ShellWatches;
+use crate::pipe::IgnoreBrokenPipe;
 
 /// The client, watches and output settings that a command runs with.
 pub(super) struct CommandRunner<'a> {
@@ -81,10 +82,10 @@ impl CommandRunner<'_> {
             ShellCommand::Action(action) => self.action(action, out).await,
             ShellCommand::Tree { path, depth, stat } => self.tree(path, *depth, *stat, out).await,
             ShellCommand::Find { path, filter, stat } => self.find(path, filter, *stat, out).await,
-            ShellCommand::Diff(diff) => self.diff(diff, out).await,
+            ShellCommand::Diff(diff) => self.diff(diff, &mut IgnoreBrokenPipe(out)).await,
             ShellCommand::Recipes { path } => self.recipes(path, out).await,
             ShellCommand::Export(export) => self.export(export, out).await,
-            ShellCommand::Import(import) => self.import(import, out).await,
+            ShellCommand::Import(import) => self.import(import, &mut IgnoreBrokenPipe(out)).await,
             ShellCommand::ListQuota { path } => self.list_quota(path, out).await,
             ShellCommand::SetQuota { path, limits } => self.set_quota(path, limits).await,
             ShellCommand::DelQuota { path, only } => self.delete_quota(path, only).await,
