@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use futures_util::FutureExt;
 use menagerie_core::client::Version;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::cache::{CacheEvent, CacheEventStream};
 use menagerie_recipes::discovery::{
     DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType, StickyPicker,
@@ -373,5 +373,18 @@ async fn resolver_without_a_payload_type_ignores_payloads() -> TestResult {
     let _registration = ServiceRegistry::at(&base).on(&client).register(instance).await?;
     let web = ServiceResolver::<()>::at(&base, "web").on(&client).await?;
     assert_eq!(web.pick().ok_or("no instance")?.port, Some(80));
+    Ok(())
+}
+
+/// Regression test: a resolver that was not allowed to list the service opened without an error and with no instances.
+#[tokio::test]
+async fn resolver_fails_to_open_if_the_service_is_unreadable() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let base = service.path("services");
+    let _registration = ServiceRegistry::at(&base).on(&client).register(web("a")).await?;
+    service.set_permissions(&format!("{base}/web"), "cdwa").await?;
+    client.sync(&base).await?;
+    let refused = ServiceResolver::<u32>::at(&base, "web").on(&client).await;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }

@@ -263,3 +263,20 @@ async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
     assert!(after < ttl, "touched after {after:?}");
     Ok(())
 }
+
+/// Regression test: a start that was not allowed to overwrite an existing znode failed, and then deleted that znode.
+#[tokio::test]
+async fn refused_start_keeps_the_existing_znode() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (other, path) = (service.client().await?, service.path("protected"));
+    service.create_znode(&path).await?;
+    other.set_data(&path, "old", Version::Any).await?;
+    service.set_permissions(&path, "ra").await?;
+    let refused = PersistentNode::start(&path, PersistentNodeKind::Persistent, "new").on(&client).await;
+    assert!(refused.is_err(), "{refused:?}");
+    // Closing the client waits for any cleanup.
+    client.close().await?;
+    other.sync(&path).await?;
+    assert_eq!(data(&other, &path).await?.as_deref(), Some("old"));
+    Ok(())
+}

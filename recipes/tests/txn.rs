@@ -8,7 +8,7 @@ use crate::support::{
     start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::txn::{TxnContext, TxnRunner};
 use menagerie_recipes::{Error, with_client};
@@ -379,5 +379,18 @@ async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
     let (unknown, expired) = tokio::join!(runner.run(|t| async move { t.write("/value", "1") }), expire);
     expired?;
     assert!(matches!(&unknown, Err(error @ Error::Indeterminate { .. }) if error.is_session_over()), "{unknown:?}");
+    Ok(())
+}
+
+/// Regression test: a commit took a refused write to its witness for a modified witness, and retried forever.
+#[tokio::test]
+async fn commit_fails_if_the_witness_write_is_refused() -> TestResult {
+    let (service, other, a, _) = setup().await?;
+    let unwritable = vec![Acl::new(Perms::parse("cdra").ok_or("no permissions")?, "world", "anyone")];
+    let client = Client::builder().hosts(service.hosts()).acl(unwritable).connect().await?;
+    let (runner, a) = (transactions(&service, &client), &a);
+    let refused = soon("the commit returns", runner.run(|t| async move { t.write(a, "1") })).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert_eq!(number(&other, a).await?, 0);
     Ok(())
 }

@@ -119,4 +119,12 @@ mod tests {
             assert!(!scope.covers(&below("tmp")) && !scope.covers(&below("tmp/x")) && !scope.covers(&below("x/tmp/y")));
         }
     }
+
+    /// Regression test: a cache of `/` applied its filter to the root, and so ignored the root's changes.
+    #[test]
+    fn filter_is_not_applied_to_a_root_of_slash() {
+        let filter: PathFilter = Arc::new(|path| path.starts_with("/app"));
+        let scope = MirrorScope::new("/", usize::MAX, Some(filter));
+        assert!(scope.covers("/") && scope.covers("/app") && !scope.covers("/other"));
+    }
 }
