@@ -232,6 +232,10 @@ impl IntoFuture for PersistentNodeBuilder {
 
     /// Creates the znode, and waits until it exists.
     ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects a request. An existing znode that cannot be overwritten is left
+    /// unchanged.
+    ///
     /// # Cancel safety
     /// Dropping the future removes its watch and deletes the znode in the background. A non-ephemeral znode can remain
     /// if the reply to the create had not arrived and another client has overwritten the data.

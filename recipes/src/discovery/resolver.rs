@@ -226,6 +226,11 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
             Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&Json, bytes).map(Arc::new)),
         );
         mirror.ready().await?;
+        // The mirror records a refused read as an entry. Without the service's own znode, it finds no instances.
+        let snapshot = mirror.snapshot();
+        if let Some((_, error)) = snapshot.unreadable().find(|(path, _)| *path == root) {
+            return Err(error.clone());
+        }
         let down = Arc::new(DownInstanceTracker::new(self.policy));
         let candidates = Mutex::new(PickableInstances::new());
         Ok(ServiceResolver { mirror, candidates, strategy: self.strategy, filters: self.filters, down })

@@ -110,7 +110,13 @@ impl NodeReconciler {
                 continue;
             }
             if data != self.spec.data {
-                self.write(&stat).await?;
+                if let Err(error) = self.write(&stat).await {
+                    // The takeover of an existing znode was refused, so that znode must not be deleted.
+                    if !self.was_established && !self.is_ephemeral() && !error.is_session_over() {
+                        self.disarm_cleanup();
+                    }
+                    return Err(error);
+                }
                 continue;
             }
             self.was_established = true;

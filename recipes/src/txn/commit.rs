@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use menagerie_core::client::{self, Client, Version};
+use menagerie_core::wire::ErrorCode;
 use tracing::debug;
 
 use super::plan::{self, CommitPlan};
@@ -82,7 +83,9 @@ impl TxnCommitter<'_> {
             // The witness write is operation 0. An earlier attempt can have been applied only if that write fails.
             let witness_write_failed = matches!(error.multi_failure(), Some((0, _)));
             if witness_write_failed && lost_reply.is_none() {
-                return Ok(None);
+                // An ACL or a quota would refuse the write to any other witness too.
+                let is_refused = matches!(error.code(), Some(ErrorCode::NoAuth | ErrorCode::QuotaExceeded));
+                return if is_refused { Err(error.into()) } else { Ok(None) };
             } else if error.multi_failure().is_some() && !witness_write_failed {
                 match lost_reply {
                     // Delete the witness, so that a delayed earlier attempt cannot be applied later.

@@ -149,6 +149,8 @@ impl TxnRunner {
     /// - [`Error::Indeterminate`] if it is unknown whether the commit was applied.
     /// - [`Error::Client`] with `NONODE` if the parent of a new znode is missing, or with `NOTEMPTY` if a deleted znode
     ///   has children.
+    /// - [`Error::Client`] with `NOAUTH` or `QUOTAEXCEEDED` if the server refuses a write, including the write to the
+    ///   witness.
     ///
     /// # Cancel safety
     /// Dropping the future abandons the transaction. If the commit was already sent, it may still be applied.

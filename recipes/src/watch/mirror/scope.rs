@@ -52,13 +52,16 @@ impl MirrorScope {
     /// ancestors below the root.
     pub(super) fn covers(&self, path: &str) -> bool {
         let Some(depth) = self.depth(path) else { return false };
+        if depth == 0 {
+            return true;
+        }
         if depth > self.max_depth {
             return false;
         }
         // Each slash after the root marks the end of an ancestor's path.
         let start = self.root_prefix_len();
         let slashes = path.char_indices().filter(|(at, character)| *character == '/' && *at > start).map(|(at, _)| at);
-        slashes.chain([path.len()]).all(|end| end <= start || self.accepts(&path[..end]))
+        slashes.chain([path.len()]).all(|end| self.accepts(&path[..end]))
     }
 
     /// Returns the depth of `path` below the root, or `None` if it is outside the subtree.
