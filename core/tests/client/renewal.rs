@@ -11,7 +11,7 @@ use menagerie_core::client::{
     Client, Connect, ConnectFuture, Duplex, Error, EventKind, SessionCredentials, State, Version,
 };
 use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, PathRequest, xid};
+use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, PathRequest, WatcherEvent, xid};
 use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
@@ -272,4 +272,25 @@ async fn clients_of_one_runtime_share_the_session_thread() {
     }
     let [first, second, third] = [(); 3].map(|()| threads.recv_timeout(TEST_TIMEOUT).unwrap());
     assert!(first == second && second == third && first != std::thread::current().id());
+}
+
+/// Regression test: the credentials and the next session did not include the zxid of a watch event, so a lagging server
+/// could answer later reads with the state from before that event.
+#[tokio::test]
+async fn zxid_of_an_event_is_passed_to_a_resumed_or_new_session() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let watch = client.exists_and_watch("/a");
+    let request = connection.expect(OpCode::Exists).await;
+    connection.reply(request.xid, 3, NO_NODE, &[]).await;
+    let (_, watch) = watch.await.unwrap();
+    let created = WatcherEvent { kind: 1, state: 3, path: "/a".to_owned() };
+    connection.reply(xid::NOTIFICATION, 5, 0, &menagerie_core::wire::jute::Encode::to_bytes(&created)).await;
+    assert_eq!(watch.changed().await.kind, EventKind::NodeCreated);
+    assert_eq!(client.session().unwrap().last_zxid, Zxid(5));
+
+    drop(connection);
+    server.accept().await.0.grant(0).await;
+    let (_connection, request) = server.accept().await;
+    assert_eq!((request.session_id, request.last_zxid_seen), (0, Zxid(5)));
 }

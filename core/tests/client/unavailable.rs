@@ -293,3 +293,14 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
     let error = client.close().await.unwrap_err().to_string();
     assert!(error.contains("connection refused"), "{error}");
 }
+
+/// Regression test: with a session timeout of `Duration::MAX`, two seconds without a server ended the client.
+#[tokio::test(start_paused = true)]
+async fn longest_session_timeout_survives_an_outage() {
+    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
+    let client = servers.builder("one:1").session_timeout(Duration::MAX).connect_lazily().unwrap();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    servers.set_state(HEALTHY);
+    assert_eq!(client.states().wait_for(State::is_connected).await, State::Connected);
+    assert_eq!(client.negotiated_timeout(), TIMEOUT);
+}

@@ -1,4 +1,4 @@
-//! Tests `Client::walk` against a scripted server.
+//! Tests `Client::walk`, and the recursive delete that uses it, against a scripted server.
 #![cfg(feature = "client")]
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 
 use menagerie_core::client::TreeWalk;
 use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::proto::{GetChildren2Response, PathRequest};
+use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, PathRequest};
 use menagerie_core::wire::{OpCode, Stat};
 
 use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT};
@@ -148,4 +148,38 @@ async fn walk_honors_max_depth_and_marks_the_last_sibling() {
     }
     let expected = [("/", true, 2), ("/a", false, 1), ("/b", true, 0)];
     assert_eq!(seen, expected.map(|(path, is_last, children)| (path.to_owned(), is_last, children)));
+}
+
+/// Regression test: on a ZooKeeper follower that did not have the znode yet, `delete_recursive` succeeded without
+/// deleting it.
+#[tokio::test]
+async fn recursive_delete_finds_a_znode_that_the_server_has_not_applied_yet() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let (mut is_caught_up, mut is_deleted) = (false, false);
+    let follower = async {
+        loop {
+            let request = connection.request().await;
+            match request.op {
+                OpCode::Sync => {
+                    is_caught_up = true;
+                    connection.reply(request.xid, 2, 0, &request.record).await;
+                }
+                OpCode::GetChildren2 if is_caught_up => {
+                    let response = GetChildren2Response { children: Vec::new(), stat: Stat::default() };
+                    connection.answer(&request, 2, &response).await;
+                }
+                OpCode::Multi => {
+                    is_deleted = true;
+                    connection.answer(&request, 3, &MultiResponse { results: vec![MultiResult::Deleted] }).await;
+                }
+                _ => connection.reply(request.xid, 1, -101, &[]).await,
+            }
+        }
+    };
+    tokio::select! {
+        result = client.delete_recursive("/a") => result.unwrap(),
+        () = follower => {}
+    }
+    assert!(is_deleted);
 }

@@ -56,3 +56,41 @@ fn read_earliest(config: &TlsConfig) -> Option<CertificateExpiry> {
     }
     expiries.into_iter().min()
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::disallowed_methods, reason = "writes certificate files, not server storage")]
+    use std::fs;
+
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// Returns a private key and a self-signed certificate that expires at the start of `year`, as PEM.
+    fn identity(year: i32) -> String {
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new(["zk1".to_owned()]).unwrap());
+        params.not_after = date_time_ymd(year, 1, 1);
+        [params.self_signed(&key).unwrap().pem(), key.serialize_pem()].concat()
+    }
+
+    /// Regression test: when `client.keyStore` became unreadable, its certificate stayed in use, but its expiry was no
+    /// longer reported.
+    #[test]
+    fn unreadable_client_key_store_keeps_its_expiry() {
+        let folder = tempfile::tempdir().unwrap();
+        let (server, client) = (folder.path().join("server.pem"), folder.path().join("client.pem"));
+        fs::write(&server, identity(2040)).unwrap();
+        fs::write(&client, identity(2030)).unwrap();
+        let client_key_store = Some(crate::security::tls::CertificateStore::file(&client));
+        let config = TlsConfig { client_key_store, ..TlsConfig::trusting(&server).identity(&server) };
+        let mut tracker = CertificateExpiryTracker::new(&config);
+        let mut earliest_s = || tracker.earliest().unwrap().not_after_s;
+        let start_of = |year| date_time_ymd(year, 1, 1).unix_timestamp();
+        assert_eq!(earliest_s(), start_of(2030));
+        fs::remove_file(&client).unwrap();
+        assert_eq!(earliest_s(), start_of(2030), "the previous certificate is still in use");
+        fs::write(&client, identity(2035)).unwrap();
+        assert_eq!(earliest_s(), start_of(2035));
+    }
+}
