@@ -12,6 +12,11 @@ use crate::wire::{Acl, Secret};
 #[cfg(feature = "tls")]
 use crate::security::tls::TlsConfig;
 
+/// Bounds on the requested session timeout. The protocol sends it as an `i32` number of milliseconds, and the client's
+/// timers need it to be positive.
+const MIN_SESSION_TIMEOUT: Duration = Duration::from_millis(1);
+const MAX_SESSION_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
+
 /// Builder for a client. Only [`ClientBuilder::hosts`] is required.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
@@ -72,12 +77,13 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the session timeout to request. The default is 15 s.
+    /// Sets the session timeout to request. The default is 15 s. The client requests at least 1 ms and at most about 24
+    /// days.
     ///
     /// The server clamps it to its own limits (by default 2 to 20 ticks); see
     /// [`Client::negotiated_timeout`](super::Client::negotiated_timeout).
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
-        self.session_timeout = timeout;
+        self.session_timeout = timeout.clamp(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT);
         self
     }
 

@@ -192,7 +192,7 @@ pub struct SessionCredentials {
     pub id: i64,
     /// The session password assigned by the server.
     pub password: [u8; PASSWORD_LENGTH],
-    /// The highest zxid seen. Servers that are behind it refuse the session.
+    /// The highest zxid seen in a reply or a watch event. Servers that are behind it refuse the session.
     pub last_zxid: Zxid,
 }
 

@@ -60,8 +60,8 @@ impl Client {
 
     /// Deletes a znode and all its descendants in one transaction. Succeeds if the znode does not exist.
     ///
-    /// If the server does not offer recursive delete, as on ZooKeeper, this walks the subtree and sends one multi,
-    /// which also needs read permission. It makes up to five attempts if the subtree changes in between.
+    /// If the server does not offer recursive delete, as on ZooKeeper, this syncs, walks the subtree and sends one
+    /// multi, which also needs read permission. It makes up to five attempts if the subtree changes in between.
     ///
     /// # Errors
     /// Fails with NOTEMPTY if the subtree is too large for one transaction, and with NOAUTH if one of the deletes is
@@ -85,6 +85,8 @@ impl Client {
                 return result;
             }
         }
+        // If the walk finds no znode, no write follows that the leader could check, so the server must be up to date.
+        self.sync(path).await?;
         for _ in 1..MAX_DELETE_ATTEMPTS {
             match self.delete_with_multi(path).await {
                 Err(error) if matches!(error.multi_failure(), Some((_, ErrorCode::NoNode | ErrorCode::NotEmpty))) => {}

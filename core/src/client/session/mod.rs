@@ -409,7 +409,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Returns a copy of the session's observable state.
     pub(super) fn snapshot(&self) -> SessionSnapshot {
-        let credentials = SessionCredentials { id: self.id, password: self.password, last_zxid: self.last_zxid };
+        let credentials =
+            SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
         SessionSnapshot {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,

@@ -186,7 +186,9 @@ impl SessionDriver {
             SessionRenewalPolicy::OnceConnected | SessionRenewalPolicy::Always => {}
         }
         tracing::info!(expired = format_args!("0x{:x}", snapshot.id()), "starting a new session");
-        let next = self.chain.renew(snapshot.last_zxid, self.now().saturating_sub(self.delay));
+        // Unlike `snapshot.last_zxid`, the credentials include the zxids of watch events.
+        let last_zxid = snapshot.credentials.map_or(snapshot.last_zxid, |credentials| credentials.last_zxid);
+        let next = self.chain.renew(last_zxid, self.now().saturating_sub(self.delay));
         let driver =
             SessionDriver::new(next, Arc::clone(&self.chain), self.connector.clone(), SessionRenewalPolicy::Always);
         self.successor = Some(Box::new(driver));

@@ -3,7 +3,7 @@
 use super::build;
 use super::certificate::ParsedCertificate;
 use super::reload::{self, FileStamp};
-use super::settings::TlsConfig;
+use super::settings::{CertificateStore, TlsConfig};
 use super::store;
 
 /// The end of a certificate's validity.
@@ -19,34 +19,55 @@ pub(crate) struct CertificateExpiry {
 /// Tracks the earliest expiry among the certificates of one configuration while its files change.
 pub(crate) struct CertificateExpiryTracker {
     config: TlsConfig,
-    /// The stamps of the files from which `earliest` was read.
+    /// The stamps of the files from which both expiries were read. `None` if the files must be read again.
     file_stamps: Option<Vec<FileStamp>>,
-    earliest: Option<CertificateExpiry>,
+    /// The earliest expiry in the stores for accepting connections.
+    accepting: Option<CertificateExpiry>,
+    /// The earliest expiry in the stores that only outgoing connections use.
+    connecting: Option<CertificateExpiry>,
+    /// Whether the files for outgoing connections have ever been usable.
+    was_connecting_usable: bool,
 }
 
 impl CertificateExpiryTracker {
     pub(crate) fn new(config: &TlsConfig) -> Self {
-        CertificateExpiryTracker { config: config.clone(), file_stamps: None, earliest: None }
+        CertificateExpiryTracker {
+            config: config.clone(),
+            file_stamps: None,
+            accepting: None,
+            connecting: None,
+            was_connecting_usable: false,
+        }
     }
 
     /// Returns the earliest expiry, after reading the files again if they have changed. Blocks on file I/O.
     ///
     /// If the files for accepting connections are unusable, the result is unchanged, because the server then keeps
-    /// using the previous certificates. Any other unreadable store is skipped.
+    /// using the previous certificates. For the same reason, the stores that only outgoing connections use keep their
+    /// expiry if the files for connecting become unusable. Any other unreadable store is skipped.
     pub(crate) fn earliest(&mut self) -> Option<CertificateExpiry> {
-        let accepting = self.config.for_accepting();
-        let file_stamps = Some([reload::stamps(&accepting), reload::stamps(&self.config.for_connecting())].concat());
+        let (accepting, connecting) = (self.config.for_accepting(), self.config.for_connecting());
+        let file_stamps = Some([reload::stamps(&accepting), reload::stamps(&connecting)].concat());
         if self.file_stamps != file_stamps && build::server(&accepting).is_ok() {
-            (self.earliest, self.file_stamps) = (read_earliest(&self.config), file_stamps);
+            let accepting_stores = [&accepting.key_store, &accepting.trust_store];
+            self.accepting = read_earliest(accepting_stores.into_iter().flatten());
+            let is_usable = build::client(&connecting).is_ok();
+            if is_usable || !self.was_connecting_usable {
+                let stores = [&connecting.key_store, &connecting.trust_store].into_iter();
+                self.connecting = read_earliest(stores.filter(|store| !accepting_stores.contains(store)).flatten());
+                (self.file_stamps, self.was_connecting_usable) = (file_stamps, is_usable);
+            } else {
+                // Retry even if the stamps stay the same, because correcting a file's permissions does not change them.
+                self.file_stamps = None;
+            }
         }
-        self.earliest.clone()
+        self.accepting.iter().chain(&self.connecting).min().cloned()
     }
 }
 
-fn read_earliest(config: &TlsConfig) -> Option<CertificateExpiry> {
+fn read_earliest<'a>(stores: impl Iterator<Item = &'a CertificateStore>) -> Option<CertificateExpiry> {
     let mut expiries = Vec::new();
-    let stores = [&config.key_store, &config.trust_store, &config.client_key_store, &config.server_trust_store];
-    for location in stores.into_iter().flatten() {
+    for location in stores {
         let Ok(contents) = store::read(location) else { continue };
         let chains = contents.keys.iter().flat_map(|(_, chain)| chain);
         for certificate in chains.chain(&contents.certificates).filter_map(ParsedCertificate::parse) {
@@ -82,7 +103,7 @@ mod tests {
         let (server, client) = (folder.path().join("server.pem"), folder.path().join("client.pem"));
         fs::write(&server, identity(2040)).unwrap();
         fs::write(&client, identity(2030)).unwrap();
-        let client_key_store = Some(crate::security::tls::CertificateStore::file(&client));
+        let client_key_store = Some(CertificateStore::file(&client));
         let config = TlsConfig { client_key_store, ..TlsConfig::trusting(&server).identity(&server) };
         let mut tracker = CertificateExpiryTracker::new(&config);
         let mut earliest_s = || tracker.earliest().unwrap().not_after_s;
