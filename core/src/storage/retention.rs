@@ -138,6 +138,15 @@ mod tests {
         }
     }
 
+    /// Regression test: an early purge that was already running deleted logs after the member had given up its history.
+    #[test]
+    fn closed_logs_are_kept_while_the_files_are_marked_as_damaged() {
+        let disk = disk(&[("10", COMPLETE)], &["1", "11"]);
+        damage::record(&disk, Path::new("/snap"), Zxid::ZERO, "the tree differs").unwrap();
+        purge_closed_logs(&disk, Path::new("/snap"), Path::new("/log"), Zxid(0x10)).unwrap();
+        assert_eq!(disk.list(Path::new("/log")).unwrap(), ["log.1", "log.11"]);
+    }
+
     #[test]
     fn nothing_is_purged_without_a_complete_snapshot() {
         assert_eq!(purged(&disk(&[("30", b"half")], &["1", "2"]), 3), [""; 0]);

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
     DiscardRetention, Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoverOptions, RecoveredData,
-    StoreOptions, TxnLogOptions, purge_superseded, read_epochs, receive_snapshot, recover, snapshot, snapshot_files,
+    StoreOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs, receive_snapshot, recover, snapshot,
+    snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -311,6 +312,32 @@ fn reload_returns_the_latest_written_state() {
     assert!(matches!(refused, Err(Error::OutOfOrder { .. })), "{refused:?}");
     assert!(matches!(fixture.store.reload(), Err(Error::Stopped)));
     assert_eq!(state(&fixture.recover().unwrap()), image.state);
+}
+
+/// Regression test: a snapshot without a digest was kept by a truncation although its znodes showed later transactions.
+/// The next start loaded it, which brought back their effects.
+#[test]
+fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
+    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnHistory::new());
+    disk.create_dir_all(dir).unwrap();
+    // The `mzxid` of the config znode is a config version, and must not count as a later transaction.
+    history.tree.set_config(b"server.1=host:1:2", Zxid::new(1, 0), 0);
+    let mut paths = Vec::new();
+    for later in [vec![], vec![step(3), step(5)]] {
+        history.step(&step(1));
+        let cursor = SnapshotCursor::new(&history.tree);
+        for change in &later {
+            history.step(change);
+        }
+        let options = snapshot::SnapshotOptions { digest: false, ..snapshot::SnapshotOptions::default() };
+        let written = snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree));
+        paths.push(written.unwrap().path);
+    }
+    // `snapshot.1` is exact. `snapshot.2` also shows transaction 3 in an `mzxid`, and transaction 4 in a `pzxid`.
+    for (to, zxid, later) in [(2, 1, &paths[1..]), (3, 1, &paths[1..]), (4, 2, &paths[2..])] {
+        let base = base_snapshot(&disk, dir, Zxid(to), 1 << 20, |_| {}).unwrap();
+        assert_eq!((base.zxid, base.later.as_slice()), (Zxid(zxid), later), "{to}");
+    }
 }
 
 /// If the files cannot reproduce the target zxid, truncation must fail and the member must still be able to install a
