@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::snapshot_files;
-use super::{Disk, Error, LogIterator, snapshot};
+use super::snapshot::{self, SnapshotImage, SnapshotItem, SnapshotReader};
+use super::{Disk, Error, LogIterator, SnapshotFile};
+use crate::state::tree::CONFIG_PATH;
 use crate::wire::Zxid;
 
 /// The snapshot to recover from after a truncation, and the snapshots that the truncation must remove.
@@ -21,6 +23,8 @@ pub struct TruncationBaseSnapshot {
 /// Snapshots are fuzzy, so a snapshot started before `to` may still contain later transactions. Such a snapshot is
 /// treated like one that was started after `to`. `limit` is the maximum size of a string or buffer in bytes. `on_read`
 /// is called with the path of each file before it is read.
+///
+/// A snapshot without a digest is judged by the zxids of its znodes, which do not show a later ACL change.
 ///
 /// # Errors
 /// Returns [`Error::CannotTruncate`] if there is no such snapshot, or [`Error::Io`].
@@ -39,7 +43,7 @@ pub fn base_snapshot(
         }
         on_read(&file.path);
         match snapshot::read(disk, &file, limit, 0) {
-            Ok(image) if image.digest.is_some_and(|digest| digest.zxid > to) => later.push(file.path),
+            Ok(image) if has_later_changes(disk, &file, &image, to, limit)? => later.push(file.path),
             Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later }),
             // Ignore a corrupt snapshot; recovery skips it too.
             Err(error) if error.is_corruption() => {}
@@ -47,6 +51,34 @@ pub fn base_snapshot(
         }
     }
     Err(Error::CannotTruncate { to, dir: dir.to_owned() })
+}
+
+/// Returns whether `image`, which was loaded from `file`, shows a transaction after `to`.
+fn has_later_changes(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    image: &SnapshotImage,
+    to: Zxid,
+    limit: usize,
+) -> Result<bool, Error> {
+    if let Some(digest) = image.digest {
+        return Ok(digest.zxid > to);
+    }
+    if image.max_node_zxid <= to {
+        return Ok(false);
+    }
+    // `max_node_zxid` includes the config znode, whose `mzxid` is a config version that a leader may set without a
+    // transaction. Look for another znode.
+    let mut reader = SnapshotReader::open(disk, file, limit)?;
+    while let Some(item) = reader.next_item()? {
+        if let SnapshotItem::Node { path, stat, .. } = item
+            && path != CONFIG_PATH
+            && stat.mzxid.max(stat.pzxid) > to
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the zxid of the oldest snapshot in `dir` that appears complete, or `None` if there is none. The log cannot

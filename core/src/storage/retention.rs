@@ -48,11 +48,15 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
 
 /// Deletes the logs up to `end` if every snapshot includes them. The caller must have rolled the log at `end`.
 ///
-/// [`purge`] keeps the last of these logs, because a file's name does not say where it ends.
+/// [`purge`] keeps the last of these logs, because a file's name does not say where it ends. Like [`purge`], this
+/// deletes nothing if the files are marked as damaged.
 ///
 /// # Errors
 /// Returns [`Error::Io`]. Some files may already have been deleted.
 pub fn purge_closed_logs(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, end: Zxid) -> Result<(), Error> {
+    if damage::is_damaged(disk, snap_dir)? {
+        return Ok(());
+    }
     let Some(oldest) = snapshot_files(disk, snap_dir)?.into_iter().next() else { return Ok(()) };
     if oldest.zxid >= end && appears_complete(disk, &oldest)? {
         for (_, path) in log_files(disk, log_dir)?.into_iter().filter(|(first, _)| *first <= end) {
