@@ -1,6 +1,9 @@
 //! Tests the limit on the total data size.
 
+use super::ensemble::TestEnsemble;
 use super::*;
+use crate::replica::session_identity::SessionIdentity;
+use crate::wire::proto::RemoveRecursiveRequest;
 
 /// Returns a connected replica whose limit leaves room for `bytes` more bytes.
 fn with_room(bytes: u64) -> (TestReplica, i64) {
@@ -53,4 +56,42 @@ fn only_growth_is_refused_above_the_limit() {
     let expected = [ErrorCode::QuotaExceeded, ErrorCode::RuntimeInconsistency];
     assert_eq!(replace("/b", "/longer"), expected.map(|code| MultiResult::Error { err: code.code() }));
     assert_eq!(err(&member.call(session, OpCode::Delete, &delete("/b"))), ErrorCode::Ok);
+}
+
+/// Regression test: the limit refused the record of a new session's identity, so the session was not bound to it.
+#[test]
+fn session_identity_is_recorded_above_the_limit() {
+    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
+        let mut ensemble = TestEnsemble::with(|config| config.max_data_bytes = Some(1));
+        let id = pick(&ensemble);
+        let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
+        let identity = SessionIdentity::of(&Id::new("sasl", "alice"));
+        let body = identity.clone().into_body();
+        let request = ReplicaRequest { conn: CONN, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
+        ensemble.input(id, ReplicaInput::Request(request));
+        ensemble.run_until_idle();
+        assert_eq!(SessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
+        ensemble.assert_same_digest();
+    }
+}
+
+/// Regression test: in a multi with a recursive delete, the error was reported for a `createIfNotExists` that created
+/// nothing.
+#[test]
+fn refused_multi_with_a_recursive_delete_reports_the_write() {
+    let (mut member, session) = TestReplica::connected();
+    for path in ["/t", "/t/a", "/old"] {
+        member.call(session, OpCode::Create, &create(path, 0));
+    }
+    member.replica.config.max_data_bytes = Some(1);
+    let ops = vec![
+        MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/t".into(), limit: -1 }),
+        MultiOp::Create(OpCode::Create, create("/longer-than-the-subtree", 0)),
+        MultiOp::Create(OpCode::CreateIfNotExists, create("/old", 0)),
+    ];
+    let (_, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
+    let results = MultiResponse::from_bytes(&body).unwrap().results;
+    let expected = [ErrorCode::Ok, ErrorCode::QuotaExceeded, ErrorCode::RuntimeInconsistency];
+    assert_eq!(results, expected.map(|code| MultiResult::Error { err: code.code() }));
+    assert!(member.shared.tree().node("/t/a").is_some());
 }
