@@ -118,10 +118,8 @@ fn no_change(path: String) -> Txn {
 /// How the result of one operation is derived from the transaction.
 #[derive(Debug)]
 pub(super) enum OpResultMapping {
-    /// A `delete`, `check` or `checkNotExists`, which cannot add data.
-    DeleteOrCheck,
-    /// A `setData`, or a create whose transaction determines the form of the result.
-    Write,
+    /// An operation whose transaction determines the form of the result.
+    Standard,
     /// A `create2`, which the transaction does not distinguish from a `create`.
     Create2,
     CreateIfNotExists,
@@ -139,8 +137,7 @@ pub(super) fn reply_steps(multi: &MultiRequest) -> Option<Box<[OpResultMapping]>
         MultiOp::Create(OpCode::Create2, _) => OpResultMapping::Create2,
         MultiOp::Create(OpCode::CreateIfNotExists, _) => OpResultMapping::CreateIfNotExists,
         MultiOp::RemoveRecursive(request) => OpResultMapping::RemoveRecursive(request.clone()),
-        MultiOp::Delete(_) | MultiOp::Check(_) | MultiOp::CheckNotExists(_) => OpResultMapping::DeleteOrCheck,
-        _ => OpResultMapping::Write,
+        _ => OpResultMapping::Standard,
     };
     multi.ops.iter().any(is_extension).then(|| multi.ops.iter().map(step).collect())
 }
@@ -163,22 +160,6 @@ pub(super) fn results(
     outcomes: Vec<TxnOutcome>,
     standard: fn(&Txn, TxnOutcome) -> MultiResult,
 ) -> Vec<MultiResult> {
-    let failure = txns.iter().find_map(|txn| match txn {
-        Txn::Error { err } if *err != 0 => Some(*err),
-        _ => None,
-    });
-    if let Some(err) = failure.filter(|_| txns.len() != steps.len()) {
-        // Only the data size limit rejects a multi after its recursive deletes were expanded. Report the error for the
-        // last operation that can add data.
-        let adds_data = |step: &OpResultMapping| {
-            !matches!(step, OpResultMapping::DeleteOrCheck | OpResultMapping::RemoveRecursive(_))
-        };
-        let failed = steps.iter().rposition(adds_data).unwrap_or(0);
-        let mut results = vec![MultiResult::Error { err: 0 }; failed];
-        results.push(MultiResult::Error { err });
-        results.resize(steps.len(), MultiResult::Error { err: ErrorCode::RuntimeInconsistency.code() });
-        return results;
-    }
     let mut applied = txns.iter().zip(outcomes);
     let result = |step: &OpResultMapping| {
         let (txn, outcome) = applied.find(|(txn, _)| !is_descendant_delete(step, txn))?;
@@ -197,6 +178,12 @@ pub(super) fn results(
         })
     };
     steps.iter().map_while(result).collect()
+}
+
+/// Returns one transaction for each requested operation: `txns` without the deletes of descendants.
+pub(super) fn requested_txns<'a>(steps: &[OpResultMapping], txns: &'a [Txn]) -> Vec<&'a Txn> {
+    let mut txns = txns.iter();
+    steps.iter().map_while(|step| txns.find(|txn| !is_descendant_delete(step, txn))).collect()
 }
 
 fn is_descendant_delete(step: &OpResultMapping, txn: &Txn) -> bool {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::extension_writes::{DELETE_OVERHEAD_BYTES, OpResultMapping, reply_steps};
 use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
+use super::session_identity::creates_identity_record;
 use super::sessions::DeferredRequest;
 use super::validate::WriteValidator;
 use super::{
@@ -211,9 +212,11 @@ impl Replica {
     ) -> (Txn, Option<Box<[OpResultMapping]>>) {
         let mut steps = None;
         self.leading.pending.begin();
-        let size_before = self.limited_data_size();
-        let prepared =
-            self.try_prepare(now, request, &mut steps).map(|txn| self.enforce_data_limit(now, size_before, txn));
+        // Sessions can be opened at the data size limit. Without its record, a session is not bound to its identity.
+        let size_before = if creates_identity_record(request) { None } else { self.limited_data_size() };
+        let prepared = self
+            .try_prepare(now, request, &mut steps)
+            .map(|txn| self.enforce_data_limit(now, size_before, txn, steps.as_deref()));
         let txn = prepared.unwrap_or_else(|code| {
             self.leading.pending.roll_back();
             Txn::Error { err: code.code() }

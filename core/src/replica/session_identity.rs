@@ -72,6 +72,12 @@ pub(super) fn hidden_child(path: &str) -> Option<&'static str> {
     (path == "/zookeeper").then_some("sessions")
 }
 
+/// Returns whether `request` is a member's own write that creates an identity record or [`RECORDS_PATH`]. Any client
+/// can choose the xid, so the super user's identity is required too.
+pub(super) fn creates_identity_record(request: &ReplicaRequest) -> bool {
+    request.xid == RECORD_CXID && request.ids.iter().any(|id| id.scheme == "super")
+}
+
 fn record_path(session: i64) -> String {
     format!("{RECORDS_PATH}/{session:x}")
 }
