@@ -658,6 +658,24 @@ async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
     serving.abort();
 }
 
+/// Regression test: if a client froze while its read-ahead buffer was full, and the output then blocked, the server
+/// kept the session alive for as long as the socket stayed open.
+#[tokio::test]
+async fn blocked_output_does_not_keep_a_paused_session_alive() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_paused_connection(context).await;
+    client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    wait_until(|| handle.last_activity_ms() > 0).await;
+    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    assert_eq!(handle.last_activity_ms(), 0);
+    serving.abort();
+}
+
 /// A client may send its last requests, including `closeSession`, and disconnect immediately.
 #[tokio::test]
 async fn requests_sent_before_eof_are_executed_in_order() {
