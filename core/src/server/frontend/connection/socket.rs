@@ -80,6 +80,8 @@ impl ClientConnection {
             }
             if !std::mem::replace(&mut waited, true) {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
+                // The client now causes the stall, so an earlier pause must no longer keep its session alive.
+                self.host.context.registry.set_read_paused(&self.host.handle, false);
             }
             let timeout = *deadline.get_or_insert_with(|| Instant::now() + UNSENT_REPLY_TIMEOUT);
             self.host.handle.writing.store(true, Ordering::Relaxed);
