@@ -339,6 +339,35 @@ fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResul
     check(script, "127\nkept\n")
 }
 
+/// Regression test: a worker stopped its command during an outage and counted a failed attempt, although the session
+/// survived.
+#[test]
+fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
+    let script = r#"
+        echo '[ -e pid ] && exec cat; echo $$ >pid; touch "$1/started"; exec sleep 600' >job
+        menagerie-run master &
+        menagerie-run worker copy -- sh job "$FLAGS" &
+        task=$(echo kept | menagerie-run submit copy --max-attempts 1)
+        await "$FLAGS/started"; gone $(cat pid); touch "$FLAGS/stopped"
+        await "$FLAGS/restarted"
+        menagerie-run result $task
+        kill $(jobs -p); wait"#;
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "20000")])?;
+    let (flags, hosts) = (tempfile::tempdir()?, server.connect_string());
+    let script = format!("FLAGS='{}'{HELPERS}{script}", flags.path().display());
+    let wait_for = |name: &str| wait::until(SCRIPT_TIMEOUT, || flags.path().join(name).exists());
+    std::thread::scope(|scope| -> TestResult {
+        let shell = scope.spawn(|| check_script(&hosts, &script, "kept\n"));
+        assert!(wait_for("started"), "the command did not start");
+        // A session cannot expire while the only server is down.
+        server.kill()?;
+        assert!(wait_for("stopped"), "the worker did not stop the command");
+        server.start_again()?;
+        File::create(flags.path().join("restarted"))?;
+        shell.join().map_err(|_| "the script failed")?
+    })
+}
+
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;

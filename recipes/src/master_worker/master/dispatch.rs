@@ -222,4 +222,16 @@ mod tests {
         assert_eq!(fixture.submit(&[]), "a1");
         assert_eq!(fixture.finish("a", "1"), "a2");
     }
+
+    /// Regression test: after the reservation timeout, an isolated task was assigned to a worker without a free slot.
+    /// It waited there behind a hung task, even when another worker became idle.
+    #[test]
+    fn isolated_task_is_not_assigned_to_a_full_worker() {
+        let mut fixture = Fixture::new(&["slots=1", "slots=1"]);
+        assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
+        assert_eq!(fixture.submit(&["isolate=true k"]), "");
+        fixture.now += RESERVATION_TIMEOUT;
+        assert_eq!(fixture.submit(&[]), "");
+        assert_eq!(fixture.finish("b", "1"), "b2");
+    }
 }
