@@ -122,10 +122,23 @@ struct TaskCommandRunner {
 }
 
 impl TaskCommandRunner {
-    /// Runs one attempt. The worker drops this future to cancel the attempt, so the command has a task of its own,
-    /// which can still stop it gracefully.
-    #[expect(clippy::disallowed_methods, reason = "`worker` waits until the task has dropped `failures`")]
+    /// Runs one attempt. An outage that the session survives must not fail it, so the command then runs again.
     async fn execute(self, input: Bytes, context: TaskContext) -> Result<Bytes, HandlerError> {
+        // If the session expires, the worker cancels the attempt.
+        while !context.is_cancelled() {
+            if let Some(output) = self.clone().run_command(input.clone(), &context).await? {
+                return Ok(output);
+            }
+        }
+        Err("the attempt was cancelled".into())
+    }
+
+    /// Runs the command once. Returns `None` if it was stopped because the session was in doubt.
+    ///
+    /// The worker drops this future to cancel the attempt, so the command has a task of its own, which can still stop
+    /// it gracefully.
+    #[expect(clippy::disallowed_methods, reason = "`worker` waits until the task has dropped `failures`")]
+    async fn run_command(self, input: Bytes, context: &TaskContext) -> Result<Option<Bytes>, HandlerError> {
         self.session.confirm().await;
         let mut command = self.command.build();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
@@ -150,7 +163,7 @@ impl TaskCommandRunner {
         job: RunningCommand,
         input: Bytes,
         mut cancelled: watch::Receiver<()>,
-    ) -> Result<Bytes, HandlerError> {
+    ) -> Result<Option<Bytes>, HandlerError> {
         let finished = Box::pin(run_job(job, input, &self.session, cancelled.clone()));
         // A daemon that the command has started can keep the pipes open indefinitely.
         let abandoned = async {
@@ -175,27 +188,29 @@ async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<(
     job.wait().await
 }
 
-/// Passes `input` to the command, and returns its output.
+/// Passes `input` to the command, and returns its output. Stops it and returns `None` if the session is in doubt.
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
     session: &RunnerSession,
     cancelled: watch::Receiver<()>,
-) -> Result<Bytes, HandlerError> {
+) -> Result<Option<Bytes>, HandlerError> {
     let (input, output) = (job.feed(input), read_output(job.take_stdout()));
     let exited = async {
         let doubt = tokio::select! {
             biased;
             doubt = session.doubt() => doubt,
-            status = wait_or_stop(&mut job, cancelled) => return status.map_err(HandlerError::from),
+            status = wait_or_stop(&mut job, cancelled) => return Some(status),
         };
         job.stop(doubt.kill_at).await;
-        Err(HandlerError::from(format!("the command was stopped: {}", doubt.reason)))
+        note!("stopped a command: {}; its task will run again", doubt.reason);
+        None
     };
     let (output, status) = tokio::join!(output, feed_until(input, exited));
+    let Some(status) = status else { return Ok(None) };
     let output = output?;
     match exit_code(status?) {
-        0 => Ok(output),
+        0 => Ok(Some(output)),
         code @ EXIT_PERMANENT_FAILURE => Err(HandlerError::permanent(format!("the command exited with {code}"))),
         code => Err(format!("the command exited with {code}").into()),
     }

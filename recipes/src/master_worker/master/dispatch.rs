@@ -14,8 +14,8 @@ use crate::master_worker::record::WorkerRecord;
 /// At most one in this many workers is reserved for isolated tasks, rounded up.
 const WORKERS_PER_RESERVATION: usize = 3;
 
-/// How long an isolated task waits for its reserved worker to become idle. It then runs beside the remaining tasks,
-/// which may never finish.
+/// How long an isolated task waits for its reserved worker to become idle. It then takes the next free slot beside
+/// the remaining tasks, which may never finish.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The assignments for the master's next multi.
@@ -72,7 +72,10 @@ impl<'a> AssignmentPlan<'a> {
             };
             wanted -= 1;
             let since = *worker.reserved_since.get_or_insert(self.now);
-            let can_start = worker.assigned.is_empty() || self.now.duration_since(since) >= RESERVATION_TIMEOUT;
+            // On a full worker, the task would wait for a slot even after another worker has become idle.
+            let slots = worker.registration.as_ref().map_or(0, |(record, _)| record.slots);
+            let has_timed_out = self.now.duration_since(since) >= RESERVATION_TIMEOUT;
+            let can_start = worker.assigned.is_empty() || (has_timed_out && worker.assigned.len() < slots);
             if can_start && self.planned.len() < self.limit {
                 self.assign(&name, task);
             }
