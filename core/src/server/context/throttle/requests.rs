@@ -182,6 +182,18 @@ mod tests {
         assert!(third.try_acquire(1).is_some());
     }
 
+    /// Regression test: a waiter that took a free permit also kept the one that its place in the queue was granted.
+    #[tokio::test]
+    async fn waiter_that_takes_a_free_permit_leaves_the_queue() {
+        let throttle = WriteThrottle::new(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
+        let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
+        let held = [first.try_acquire(1).unwrap(), first.try_acquire(1).unwrap()];
+        assert!(second.try_acquire(1).is_none() && poll_briefly(&mut second).await.is_none());
+        drop(held);
+        let _permit = second.try_acquire(1).unwrap();
+        assert!(first.try_acquire(1).is_some());
+    }
+
     /// Polls briefly for a permit.
     async fn poll_briefly(waiter: &mut WritePermitWaiter) -> Option<()> {
         tokio::time::timeout(std::time::Duration::from_millis(1), waiter.ready()).await.ok()

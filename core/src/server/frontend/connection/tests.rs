@@ -676,6 +676,32 @@ async fn blocked_output_does_not_keep_a_paused_session_alive() {
     serving.abort();
 }
 
+/// Regression test: a connection whose client had stopped reading kept the permits of its answered writes, and its
+/// place in the queue for permits. The writes of all other clients then waited for it.
+#[tokio::test]
+async fn blocked_output_releases_the_permits_of_answered_writes() {
+    let (context, _events) = context(&ThrottleConfig { max_requests: Some(2), ..ThrottleConfig::default() });
+    let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
+    client.write_all(&[write_request(1), write_request(2), write_request(3)].concat()).await.unwrap();
+    wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 3).await;
+    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    handle.queue(reply(1));
+    handle.wake();
+    let mut other = context.write_throttle.waiter();
+    assert!(other.try_acquire(1).is_none());
+    tokio::time::timeout(std::time::Duration::from_secs(50), other.ready()).await.unwrap();
+    let permit = other.try_acquire(1).unwrap();
+    assert!(context.write_throttle.waiter().try_acquire(1).is_none(), "the unanswered write must keep its permit");
+    // Once the client reads again, its third write is dispatched.
+    drop(permit);
+    client.read_exact(&mut vec![0; 15 << 20]).await.unwrap();
+    assert_eq!(receive_xid(&mut client).await, 1);
+    wait_until(|| context.metrics.replica_queue.load(Ordering::Relaxed) == 3).await;
+    serving.abort();
+}
+
 /// A client may send its last requests, including `closeSession`, and disconnect immediately.
 #[tokio::test]
 async fn requests_sent_before_eof_are_executed_in_order() {
