@@ -475,6 +475,11 @@ impl<T> RequestPipeline<T> {
     pub fn in_flight(&self) -> impl Iterator<Item = &T> {
         self.pending.in_flight().map(|request| &request.tag)
     }
+
+    /// Like [`Self::in_flight`], but the tags can be changed.
+    pub fn in_flight_mut(&mut self) -> impl ExactSizeIterator<Item = &mut T> {
+        self.pending.in_flight_tags_mut()
+    }
 }
 
 /// Appends the reply to `memberReport`.

@@ -180,6 +180,11 @@ impl<T> PipelineQueue<T> {
         self.entries.iter().take(self.dispatched)
     }
 
+    /// Returns the tags of the dispatched requests, oldest first.
+    pub(super) fn in_flight_tags_mut(&mut self) -> impl ExactSizeIterator<Item = &mut T> {
+        self.entries.iter_mut().take(self.dispatched).map(|request| &mut request.tag)
+    }
+
     pub(super) fn queued_writes(&self) -> usize {
         self.queued_writes
     }

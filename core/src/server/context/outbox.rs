@@ -68,6 +68,12 @@ impl<T> ConnectionOutbox<T> {
         self.lock().first.is_none()
     }
 
+    /// Returns the sum of `count` over the queued messages.
+    pub(crate) fn sum(&self, count: impl Fn(&T) -> usize) -> usize {
+        let state = self.lock();
+        state.first.iter().chain(&state.others).map(count).sum()
+    }
+
     /// Waits for the next message and removes it. Cancel safe.
     pub(crate) async fn next(&self) -> T {
         loop {

@@ -23,7 +23,7 @@ use crate::state::auth::{self, AuthConfig};
 use crate::state::session::IdMap;
 use crate::state::tree::TreeChange;
 use crate::wire::proto::ConnectResponse;
-use crate::wire::{Acl, Id, Perms, WatchEventType};
+use crate::wire::{Acl, Id, Perms, WatchEventType, frame};
 
 /// Maximum bytes queued for one connection. Exceeding it closes the connection, which bounds the memory used by a
 /// client that stops reading.
@@ -218,6 +218,15 @@ impl ConnectionHandle {
     /// Returns whether the outgoing queue is empty.
     pub(crate) fn is_idle(&self) -> bool {
         self.outbox.is_empty()
+    }
+
+    /// Returns the number of replies in the outgoing queue. Takes time proportional to the length of the queue.
+    pub(crate) fn queued_replies(&self) -> usize {
+        self.outbox.sum(|outgoing| match outgoing {
+            OutgoingMessage::Reply { frames, .. } => frame::split(frames).count(),
+            OutgoingMessage::SharedReply(_) => 1,
+            OutgoingMessage::Event(_) | OutgoingMessage::Connected(_) => 0,
+        })
     }
 
     fn release_queued(&self, cost: usize) {

@@ -126,7 +126,7 @@ impl WritePermitWaiter {
     /// retry. A write larger than the whole budget waits until no other write is in flight.
     pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
         let bytes = u32::try_from(bytes.min(self.share)).unwrap_or(u32::MAX).max(1);
-        self.waiting = Some(bytes);
+        let was_waiting = self.waiting.replace(bytes).is_some();
         if let Some((request_permits, _)) = &self.request_permits
             && self.ready.is_none()
         {
@@ -136,7 +136,20 @@ impl WritePermitWaiter {
         let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= bytes as usize);
         let byte_permits = ready.or_else(|| Arc::clone(&self.byte_permits.0).try_acquire_many_owned(bytes).ok())?;
         self.waiting = None;
-        Some(WritePermit { permit: self.ready.take(), bytes: Some(byte_permits) })
+        let permit = WritePermit { permit: self.ready.take(), bytes: Some(byte_permits) };
+        if was_waiting {
+            self.leave_queue();
+        }
+        Some(permit)
+    }
+
+    /// Gives up the position in the queue, and any permits that were granted but not used. If a write is waiting, the
+    /// next call of [`WritePermitWaiter::ready`] queues it again.
+    pub(crate) fn leave_queue(&mut self) {
+        for (semaphore, poll) in self.request_permits.iter_mut().chain([&mut self.byte_permits]) {
+            *poll = PollSemaphore::new(Arc::clone(semaphore));
+        }
+        (self.ready, self.ready_bytes) = (None, None);
     }
 
     /// Returns whether a write is waiting for a permit.

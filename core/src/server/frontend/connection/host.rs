@@ -42,7 +42,7 @@ pub(super) struct RequestMetadata {
     /// Details of a write for the audit log, if auditing is enabled.
     audit: Option<Box<AuditedWrite>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
-    permit: WritePermit,
+    pub(super) permit: WritePermit,
     /// The share of a forwarded write in the connection's [`WriteWindow`]. Zero for all other requests.
     cost: u64,
     /// The result of [`WriteWindow::min_cost`] for a write. Zero for all other requests.

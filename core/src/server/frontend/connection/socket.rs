@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{ClientConnection, ClosedBy, buffers};
 use crate::server::context::socket::ClientSocket;
+use crate::server::context::throttle::WritePermit;
 use crate::wire::frame;
 
 /// Number of bytes to read at a time, unless a length prefix announces a larger frame.
@@ -19,6 +20,8 @@ pub(super) const MAX_READ_AHEAD_BYTES: usize = 4 * READ_CHUNK_BYTES;
 /// How long a client may read nothing of the reply to an expensive read. After that its connection is closed, if unsent
 /// replies are blocking other clients' reads.
 const UNSENT_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a connection whose output is blocked releases the write permits that it no longer needs.
+const PERMIT_RELEASE_INTERVAL: Duration = Duration::from_millis(50);
 
 impl ClientConnection {
     /// Reads the available bytes, which count as a session heartbeat. Returns false if the client has closed the socket
@@ -59,6 +62,7 @@ impl ClientConnection {
     pub(super) async fn write_output(&mut self, stream: &mut ClientSocket) -> Result<(), ClosedBy> {
         let output_bytes = self.pipeline.output().len();
         let (mut waited, mut unsent_reply, mut deadline) = (false, None, None);
+        let mut release_at = None;
         while !self.pipeline.output().is_empty() || stream.has_unsent() {
             let written = if self.pipeline.output().is_empty() {
                 stream.try_flush().map(|()| 0)
@@ -80,6 +84,7 @@ impl ClientConnection {
             }
             if !std::mem::replace(&mut waited, true) {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
+                release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
                 // The client now causes the stall, so an earlier pause must no longer keep its session alive.
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
             }
@@ -87,6 +92,12 @@ impl ClientConnection {
             self.host.handle.writing.store(true, Ordering::Relaxed);
             tokio::select! {
                 biased;
+                // This comes first, so that a client that reads slowly cannot postpone it.
+                () = async { Box::pin(tokio::time::sleep_until(release_at.unwrap_or(timeout))).await },
+                    if release_at.is_some() =>
+                {
+                    release_at = self.release_write_permits().then(|| Instant::now() + PERMIT_RELEASE_INTERVAL);
+                }
                 ready = stream.writable() => if ready.is_err() {
                     return Err(ClosedBy::Client);
                 },
@@ -111,5 +122,17 @@ impl ClientConnection {
         }
         buffers::release(self.pipeline.output());
         Ok(())
+    }
+
+    /// Leaves the queue for write permits, and releases the permits of writes whose replies are queued behind the
+    /// blocked output. Other clients' writes would otherwise wait until this client reads. Returns true if a dispatched
+    /// request is still unanswered.
+    fn release_write_permits(&mut self) -> bool {
+        self.host.permits.leave_queue();
+        let in_flight = self.pipeline.in_flight_mut();
+        let answered = if in_flight.len() == 0 { 0 } else { self.host.handle.queued_replies() };
+        let has_unanswered = in_flight.len() > answered;
+        in_flight.take(answered).for_each(|tag| tag.permit = WritePermit::default());
+        has_unanswered
     }
 }
