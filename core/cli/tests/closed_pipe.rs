@@ -1,7 +1,9 @@
 //! Tests the exit code when the reader of standard output has closed the pipe, as `head` does.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::io::Write;
 use std::path::Path;
+use std::process::Stdio;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -45,5 +47,23 @@ async fn closed_pipe_does_not_change_the_result_of_diff_or_import() {
     for (command, code) in [("diff /a /b", 1), ("export /a a.jsonl", 0), ("import a.jsonl /b", 1), ("ls /", 0)] {
         let args = format!("cli --server {} {command}", server.connect_string());
         assert_eq!(exit_code(home.path(), &args), Some(code), "{command}");
+    }
+}
+
+/// Regression test: a closed pipe gave exit code 0, although the rest of the script was skipped.
+#[tokio::test(flavor = "multi_thread")]
+async fn script_fails_if_a_closed_pipe_skips_commands() {
+    let server = Server::start().await.unwrap();
+    // The data exceeds the pipe's buffer, so the write fails even if another test's child briefly inherits the reader.
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    client.create("/large", vec![b'x'; 200_000], CreateMode::Persistent).await.unwrap();
+    for (script, code) in [("get /large\ncreate /a\n", 1), ("get /large\n", 0), ("get /large\n\nquit\n", 0)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = menagerie();
+        command.args(["cli", "--server", &server.connect_string()]).stdin(Stdio::piped()).stdout(writer);
+        let mut child = command.spawn().unwrap();
+        child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
+        assert_eq!(child.wait().unwrap().code(), Some(code), "{script:?}");
     }
 }

@@ -118,3 +118,16 @@ async fn every_form_of_failed_cd_disables_relative_paths() {
         assert!(client.exists("/keep").await.unwrap().is_some(), "{}: {output:?}", cd.escape_ascii());
     }
 }
+
+/// Regression test: after a failed `connect`, the rest of a script wrote to the previous ensemble.
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_connect_closes_the_session_of_a_script() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for connect in [&b"connect host:x"[..], b"CONNECT host:x", b"connect 'host", b"connect \xff", b"redo 0"] {
+        let input = [&b"connect host:x\nconnect\nsync /\n"[..], connect, &b"\ncreate /wrong\n"[..]].concat();
+        let output = run_with_input(cli(&server.connect_string()), &input);
+        assert!(client.exists("/wrong").await.unwrap().is_none(), "{}: {output:?}", connect.escape_ascii());
+        assert_eq!(output.stdout, b"Sync is OK\n", "a later `connect` must open a session: {output:?}");
+    }
+}

@@ -3,6 +3,7 @@
 mod bench;
 mod closed_pipe;
 mod delete_all;
+mod export;
 mod fuzz_corpus;
 mod golden;
 mod input;

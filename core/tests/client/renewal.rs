@@ -121,6 +121,19 @@ async fn new_session_has_the_updated_hosts_and_credentials() {
     assert!(expired.current_session().unwrap_err().is_auth_failed());
 }
 
+/// Regression test: credentials that `add_auth` had refused as too large were sent in every later session.
+#[tokio::test]
+async fn oversized_credentials_are_not_kept_for_later_sessions() {
+    let server = ScriptedServer::start().await;
+    let (client, (connection, _)) =
+        tokio::join!(server.builder().max_request_bytes(32).connect(), server.accept_session());
+    let client = client.unwrap();
+    client.add_auth("digest", "app:a-password-above-the-limit").await.unwrap_err();
+    expire(&server, connection).await;
+    let mut connection = grant_new(&server, 8).await;
+    assert_next_read(&client, &mut connection, "/a").await;
+}
+
 #[tokio::test]
 async fn expired_handle_keeps_the_client_open_and_closes_the_new_session() {
     let server = ScriptedServer::start().await;

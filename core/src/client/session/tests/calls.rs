@@ -95,6 +95,23 @@ fn credentials_are_sent_first_on_every_connection() {
     assert!(later.is_ok());
 }
 
+/// Regression test: every `add_auth` with the same credentials added a request to each later reconnect.
+#[test]
+fn repeated_credentials_are_resent_once() {
+    let mut harness = SessionHarness::connected(1);
+    let first = harness.auth();
+    harness.sent();
+    harness.reply(xid::AUTH, 0, 0);
+    assert!(first.is_ok());
+    let (second, third) = (harness.auth(), harness.auth());
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::Auth]);
+    harness.fail_connection();
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Auth]);
+    harness.reply(xid::AUTH, 0, 0);
+    assert!(second.is_ok() && third.is_ok());
+}
+
 #[test]
 fn refused_credentials_end_the_session() {
     let mut harness = SessionHarness::connected(1);

@@ -184,3 +184,25 @@ fn new_host_list_clears_the_published_failures() {
     harness.command(SessionCommand::SetHosts(hosts(&[9])));
     assert!(harness.failures.is_empty(), "{:?}", harness.failures);
 }
+
+/// Regression test: a client on a read-only server switched to a host that `set_hosts` had removed during the probe or
+/// the switch.
+#[test]
+fn switch_from_a_read_only_server_skips_a_removed_host() {
+    for is_probe_answered in [true, false] {
+        let mut harness = read_only(2);
+        harness.read();
+        harness.sent();
+        harness.advance(SECOND);
+        if is_probe_answered {
+            harness.session.on_writable_probe(harness.now, true);
+        }
+        harness.command(SessionCommand::SetHosts(hosts(&[9])));
+        if !is_probe_answered {
+            harness.session.on_writable_probe(harness.now, true);
+        }
+        harness.log();
+        harness.reply(1, 1, 0);
+        assert_eq!(harness.log(), ["disconnect", "Suspended", "connect 9"], "answered: {is_probe_answered}");
+    }
+}

@@ -1,0 +1,56 @@
+//! Tests `export` when the connection is lost during the walk.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::{CreateMode, OpCode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::program::menagerie;
+
+/// More znodes than `export` prefetches before it opens the file.
+const ZNODES: usize = 40;
+
+/// Proxies connections to `server`, and drops the connection instead of forwarding `getACL` request number `ZNODES`.
+async fn proxy(listener: TcpListener, server: String) {
+    let mut acl_reads = 0;
+    while let Ok((client, _)) = listener.accept().await {
+        let (mut from_client, mut to_client) = client.into_split();
+        let (mut from_server, mut to_server) = TcpStream::connect(&server).await.unwrap().into_split();
+        let replies = tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+        while let Ok(length) = from_client.read_u32().await {
+            let mut frame = vec![0; length as usize];
+            from_client.read_exact(&mut frame).await.unwrap();
+            if frame[4..8] == OpCode::GetAcl.code().to_be_bytes() {
+                acl_reads += 1;
+                if acl_reads == ZNODES {
+                    break;
+                }
+            }
+            to_server.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await.unwrap();
+        }
+        replies.abort();
+    }
+}
+
+/// Regression test: `export -f` emptied the file before the walk, so a connection loss destroyed the previous export.
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_export_keeps_the_previous_file() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for number in 0..ZNODES {
+        client.create(&format!("/n{number}"), "", CreateMode::Persistent).await.unwrap();
+    }
+    let file = home.path().join("all.jsonl");
+    std::fs::write(&file, "previous").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(proxy(listener, server.connect_string()));
+    let mut command = menagerie();
+    command.current_dir(home.path()).args(["cli", "--server", &address, "export", "-f", "/", "all.jsonl"]);
+    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "previous");
+    assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
+}
