@@ -432,14 +432,8 @@ impl Client {
     ) -> Call<T> {
         let OutgoingRequest { op, write, special, path, record, watch } = outgoing;
         let mut request = QueuedRequest::new(op, write, special, &record);
-        let length = request.frame.len() - 4;
-        if length > self.inner.defaults.max_request_bytes {
-            let limit = self.inner.defaults.max_request_bytes;
-            return Call::failed(Error::for_call(
-                ErrorCause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into()),
-                op,
-                path,
-            ));
+        if let Err(error) = self.check_request_size(op, path, &request.frame) {
+            return Call::failed(error);
         }
         let (completion, receiver) = CallCompletion::channel(self.trace(op, path));
         let chroot_status = self.inner.chroot_status.clone();
@@ -472,6 +466,17 @@ impl Client {
             Ok(()) => Call::waiting(meta, receiver, decode_reply),
             Err(_session_ended) => Call::failed(meta.error(session.end_cause())),
         }
+    }
+
+    /// Fails if a request's frame, without its length prefix, exceeds the client's limit.
+    pub(super) fn check_request_size(&self, op: OpCode, path: &str, frame: &[u8]) -> Result<(), Error> {
+        let (length, limit) = (frame.len() - 4, self.inner.defaults.max_request_bytes);
+        if length > limit {
+            let cause =
+                ErrorCause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into());
+            return Err(Error::for_call(cause, op, path));
+        }
+        Ok(())
     }
 
     /// Validates `path` as the server would for a write, and returns the server path. If it is invalid, returns a

@@ -82,9 +82,16 @@ impl Shell {
     /// Adds a line to the history and runs it.
     ///
     /// # Errors
-    /// Fails if the line cannot be parsed or the command fails. The shell remains usable.
+    /// Fails if the line cannot be parsed or the command fails. The shell remains usable, but outside interactive mode
+    /// a failed `connect` closes the session.
     pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
-        let words = words::split(line).map_err(ShellError::usage).inspect_err(|_| self.on_invalid_line(line))?;
+        let words = match words::split(line) {
+            Ok(words) => words,
+            Err(error) => {
+                self.on_invalid_line(line).await;
+                return Err(ShellError::usage(error));
+            }
+        };
         if words.is_empty() {
             return Ok(ShellFlow::Continue);
         }
@@ -98,32 +105,37 @@ impl Shell {
     /// Fails if the command is invalid or does not succeed.
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
-        if result.is_err() && self.runs_cd(words) {
-            self.on_failed_cd();
+        if result.is_err() {
+            let name = self.command_name(words);
+            self.on_failed_command(&name).await;
         }
         result
     }
 
     /// Handles a line that cannot be run because it has an unclosed quote or is not UTF-8.
-    pub(super) fn on_invalid_line(&mut self, line: &str) {
-        if is_cd(line) {
-            self.on_failed_cd();
-        }
+    pub(super) async fn on_invalid_line(&mut self, line: &str) {
+        self.on_failed_command(&first_word(line)).await;
     }
 
-    /// Returns whether `words` are a `cd`, valid or not, or a `redo` of one.
-    fn runs_cd(&self, words: &[String]) -> bool {
-        match parse_command(words, "/").map(|parsed| parsed.command) {
-            Ok(ShellCommand::Redo { number }) => self.history.get(number).is_some_and(|line| is_cd(line)),
-            _ => words.first().is_some_and(|name| name.eq_ignore_ascii_case("cd")),
-        }
+    /// Returns the name of the command in `words`, valid or not. For a `redo`, returns that of the repeated command.
+    fn command_name(&self, words: &[String]) -> String {
+        let name = match parse_command(words, "/").map(|parsed| parsed.command) {
+            Ok(ShellCommand::Redo { number }) => self.history.get(number).map(|line| first_word(line)),
+            _ => words.first().cloned(),
+        };
+        name.unwrap_or_default()
     }
 
-    /// Forgets the current znode in a script. The script continues, and a relative command such as `deleteall .` must
-    /// not apply to the previous znode.
-    fn on_failed_cd(&mut self) {
-        if self.mode != ShellOutputDestination::Interactive {
+    /// Forgets the current znode after a failed `cd` in a script, and closes the session after a failed `connect`. The
+    /// script continues, and a command such as `deleteall .` must not apply to the previous znode or ensemble.
+    async fn on_failed_command(&mut self, name: &str) {
+        if self.mode == ShellOutputDestination::Interactive {
+            return;
+        }
+        if name.eq_ignore_ascii_case("cd") {
             self.directory.clear();
+        } else if name.eq_ignore_ascii_case("connect") {
+            self.close().await;
         }
     }
 
@@ -255,9 +267,9 @@ impl Shell {
     }
 }
 
-/// Returns whether `line` is a `cd` command, valid or not.
-fn is_cd(line: &str) -> bool {
-    words::split_partial(line).first().is_some_and(|word| word.text.eq_ignore_ascii_case("cd"))
+/// Returns the first word of `line`, valid or not, or an empty string if there is none.
+fn first_word(line: &str) -> String {
+    words::split_partial(line).into_iter().next().map(|word| word.text).unwrap_or_default()
 }
 
 /// Returns whether `line` is an `addauth` command, whose arguments must be neither printed nor saved.

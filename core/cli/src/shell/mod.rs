@@ -35,7 +35,7 @@ mod words;
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
-use tokio::io::BufReader;
+use tokio::io::{BufReader, Stdin};
 use tokio::runtime::Handle;
 
 use command::ShellCommand;
@@ -138,6 +138,8 @@ async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, She
 ///
 /// As in `zkCli.sh`, a failed command does not stop the script. Without `--waitforconnection`, the remaining commands
 /// are skipped if no server is reachable for a session timeout, because no user is present to cancel the wait.
+///
+/// A closed output pipe also ends the script, which is a failure if any command is skipped.
 async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalStyle) -> u8 {
     let mut out = std::io::stdout();
     let mut lines = LineReader::new(BufReader::new(tokio::io::stdin()));
@@ -161,7 +163,14 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
         match done {
             Ok(ShellFlow::Continue) => {}
             Ok(ShellFlow::Quit) => break,
-            Err(failure) if failure.is_broken_pipe() => break,
+            Err(failure) if failure.is_broken_pipe() => {
+                if has_more_commands(&mut lines).await {
+                    let failure = ShellError::refused("the output pipe is closed; skipping the rest of the script");
+                    note!("{}", style.failure(&failure));
+                    code = failure.exit_code();
+                }
+                break;
+            }
             Err(failure) => {
                 note!("{}", style.failure(&failure));
                 code = failure.exit_code();
@@ -169,6 +178,17 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
         }
     }
     code
+}
+
+/// Reads up to the next command, valid or not, and returns whether there is one other than `quit`.
+async fn has_more_commands(lines: &mut LineReader<BufReader<Stdin>>) -> bool {
+    while let Some(line) = lines.next().await {
+        let Some(words) = line.ok().and_then(|line| words::split(&line).ok()) else { return true };
+        if !words.is_empty() {
+            return !parse_command(&words, "/").is_ok_and(|parsed| parsed.command == ShellCommand::Quit);
+        }
+    }
+    false
 }
 
 async fn run_line(
@@ -179,7 +199,7 @@ async fn run_line(
     let line = match line {
         Ok(line) => line,
         Err(UnreadableLine { text, error }) => {
-            shell.on_invalid_line(&text);
+            shell.on_invalid_line(&text).await;
             return Err(error);
         }
     };

@@ -8,7 +8,7 @@ use crate::client::call::{Call, CallMeta};
 use crate::client::created::CreatedNode;
 use crate::client::error::ErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{RawResult, SessionControlRequestKind, WatchKind};
+use crate::client::session::request::{RawResult, SessionControlRequestKind, WatchKind, encode_frame};
 use crate::client::{Client, CreateOptions, Error, MultiOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
     AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
@@ -92,8 +92,12 @@ impl Client {
     /// Later sessions use them too, even if the current session expires before this call completes.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();
-        let session = self.inner.chain.add_auth(self.bound.as_ref(), (scheme.to_owned(), credentials.clone()));
-        let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials) };
+        let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials.clone()) };
+        // Check the size first, so that credentials that cannot be sent are not stored for later sessions.
+        if let Err(error) = self.check_request_size(OpCode::Auth, "", &encode_frame(0, OpCode::Auth, &record)) {
+            return Call::failed(error);
+        }
+        let session = self.inner.chain.add_auth(self.bound.as_ref(), (scheme.to_owned(), credentials));
         let special = Some(SessionControlRequestKind::Auth);
         self.submit_to(
             &session,

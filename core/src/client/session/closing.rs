@@ -130,8 +130,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.complete(request.responder, Err(cause.clone()));
         }
         let auths = std::mem::take(&mut self.auths);
-        for auth in auths {
-            self.complete(auth.responder, Err(cause.clone()));
+        for responder in auths.into_iter().flat_map(|auth| auth.responders) {
+            self.complete(Some(responder), Err(cause.clone()));
         }
         let kind = EventKind::from_final_state(state);
         for (path, watcher) in self.watches.drain() {

@@ -232,7 +232,8 @@ enum ConnectionState {
 struct AuthEntry<T> {
     /// The encoded auth request, which is resent on every connection.
     frame: Bytes,
-    responder: Option<T>,
+    /// The calls that wait for a server to accept these credentials.
+    responders: Vec<T>,
 }
 
 #[derive(Debug, Default)]
@@ -249,7 +250,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
-            AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responder: None }
+            AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responders: Vec::new() }
         });
         let mut session = ClientSession {
             hosts,
@@ -328,10 +329,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
                 if request.special == Some(SessionControlRequestKind::Auth) {
                     request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
                     append_frame(out, &request.frame, xid::AUTH);
-                    self.pending_control.auths.push_back((now, self.auths.len()));
                     let start = out.len() - request.frame.len();
-                    self.auths
-                        .push(AuthEntry { frame: Bytes::copy_from_slice(&out[start..]), responder: request.responder });
+                    let index = auth_index(&mut self.auths, &out[start..]);
+                    self.auths[index].responders.extend(request.responder);
+                    self.pending_control.auths.push_back((now, index));
                 } else {
                     self.pending.write(request, now, out);
                 }
@@ -513,6 +514,15 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.pending.enqueue(QueuedRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }
+}
+
+/// Returns the index of an encoded auth request in `auths`, and adds the request if it is new.
+fn auth_index<T>(auths: &mut Vec<AuthEntry<T>>, frame: &[u8]) -> usize {
+    if let Some(index) = auths.iter().position(|auth| auth.frame == frame) {
+        return index;
+    }
+    auths.push(AuthEntry { frame: Bytes::copy_from_slice(frame), responders: Vec::new() });
+    auths.len() - 1
 }
 
 /// Returns the backoff between rounds of connection attempts.

@@ -148,8 +148,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
         if let Some((sent_at, index)) = self.pending_control.auths.pop_front() {
             self.acknowledge(Some(sent_at));
-            let responder = self.auths.get_mut(index).and_then(|auth| auth.responder.take());
-            self.complete(responder, Ok(Bytes::new()));
+            let responders = self.auths.get_mut(index).map(|auth| std::mem::take(&mut auth.responders));
+            for responder in responders.unwrap_or_default() {
+                self.complete(Some(responder), Ok(Bytes::new()));
+            }
         }
     }
 

@@ -89,6 +89,13 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if self.is_ended() || self.closing.is_some() {
             return;
         }
+        // Neither a pending switch nor the probe in progress may lead to a host that has been removed.
+        self.preferred = self.preferred.take().filter(|host| hosts.contains(host));
+        if let Some(search) = &mut self.read_write_search
+            && matches!(&search.step, ServerProbeStep::Probing(host, _) if !hosts.contains(host))
+        {
+            *search = ReadWriteServerSearch::begin(now);
+        }
         let current = self.host.as_ref().filter(|_| !matches!(self.connection_state, ConnectionState::Waiting { .. }));
         let moves = self.hosts.replace(hosts, current);
         self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));

@@ -1,9 +1,12 @@
 //! The `export` command, which writes a subtree as JSON Lines.
 
-use std::io::{BufWriter, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use tempfile::{NamedTempFile, TempPath};
 
 use super::super::command::ExportArgs;
 use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
@@ -25,6 +28,13 @@ struct ExportTotals {
     hidden: u64,
 }
 
+/// The file that an export is written to.
+struct ExportFile {
+    writer: BufWriter<File>,
+    /// If a regular file is being replaced: the temporary file behind `writer`, and the path to rename it to.
+    replacement: Option<(TempPath, PathBuf)>,
+}
+
 impl CommandRunner<'_> {
     pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let mut contents = ContentWalk::new(self.client, &export.path);
@@ -37,11 +47,11 @@ impl CommandRunner<'_> {
                 totals
             }
             Some(name) => {
-                let mut file = BufWriter::new(create(name, export.replace)?);
-                let totals = write_all(&export.path, first, contents, &mut file)
+                let mut file = create(name, export.replace)?;
+                let totals = write_all(&export.path, first, contents, &mut file.writer)
                     .await
                     .map_err(|failure| with_file_name(name, failure))?;
-                file.flush().map_err(|error| with_file_name(name, error.into()))?;
+                file.finish().map_err(|error| with_file_name(name, error.into()))?;
                 self.print_exported(name, &totals, &mut IgnoreBrokenPipe(out))?;
                 totals
             }
@@ -91,6 +101,25 @@ impl ExportTotals {
     }
 }
 
+impl ExportFile {
+    /// Creates a temporary file, with mode 0600, next to the file that `name` resolves to.
+    fn replacing(name: &str) -> io::Result<Self> {
+        let target = Path::new(name).canonicalize()?;
+        let (file, temporary) = NamedTempFile::new_in(target.parent().unwrap_or(Path::new("/")))?.into_parts();
+        Ok(ExportFile { writer: BufWriter::new(file), replacement: Some((temporary, target)) })
+    }
+
+    /// Flushes the complete export, and replaces the previous file if there is one.
+    fn finish(mut self) -> io::Result<()> {
+        self.writer.flush()?;
+        if let Some((temporary, target)) = self.replacement {
+            self.writer.get_ref().sync_all()?;
+            temporary.persist(target).map_err(|failed| failed.error)?;
+        }
+        Ok(())
+    }
+}
+
 async fn write_all(
     root: &str,
     first: Option<WalkItem>,
@@ -120,32 +149,24 @@ async fn write_all(
 }
 
 #[expect(clippy::disallowed_methods, reason = "writes a user's file, not server storage")]
-fn create(name: &str, replace: bool) -> Result<std::fs::File, ShellError> {
+fn create(name: &str, replace: bool) -> Result<ExportFile, ShellError> {
+    let is_replacing = replace && Path::new(name).exists();
     let mut options = std::fs::OpenOptions::new();
     // Like a backup, an export holds ACL-protected data and the password hashes in ACLs.
     options.write(true).truncate(false).create(true).create_new(!replace).mode(0o600);
     let file = options.open(name).map_err(|error| match error.kind() {
-        std::io::ErrorKind::AlreadyExists => {
+        io::ErrorKind::AlreadyExists => {
             ShellError::usage(format_args!("{name} already exists; use -f to overwrite it"))
         }
         _ => ShellError::usage(format_args!("cannot create {name}: {error}")),
     })?;
-    if replace {
-        restrict_and_truncate(&file).map_err(|error| {
-            ShellError::usage(format_args!("cannot overwrite {name} with mode 0600: {error}; remove it first"))
-        })?;
+    // Devices and pipes are written directly.
+    if is_replacing && file.metadata().is_ok_and(|metadata| metadata.is_file()) {
+        return ExportFile::replacing(name).map_err(|error| {
+            ShellError::usage(format_args!("cannot create a temporary file next to {name}: {error}"))
+        });
     }
-    Ok(file)
-}
-
-/// Sets the mode of a regular file to 0600 and empties it. The mode given to `open` applies only to a new file. Devices
-/// and pipes are left unchanged.
-fn restrict_and_truncate(file: &std::fs::File) -> std::io::Result<()> {
-    if file.metadata()?.is_file() {
-        file.set_permissions(std::fs::Permissions::from_mode(0o600))?;
-        file.set_len(0)?;
-    }
-    Ok(())
+    Ok(ExportFile { writer: BufWriter::new(file), replacement: None })
 }
 
 fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionError {
@@ -158,13 +179,15 @@ fn with_file_name(name: &str, failure: ShellExecutionError) -> ShellExecutionErr
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]
     fn export_file_is_readable_by_its_owner_only() {
         let directory = tempfile::tempdir().unwrap();
         let file = create(directory.path().join("app.jsonl").to_str().unwrap(), false).unwrap();
-        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(file.writer.get_ref().metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     /// Regression test: `export -f` kept the mode of the file that it overwrote.
@@ -173,7 +196,8 @@ mod tests {
         let mut old = tempfile::NamedTempFile::new().unwrap();
         old.write_all(b"old").unwrap();
         old.as_file().set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
-        let metadata = create(old.path().to_str().unwrap(), true).unwrap().metadata().unwrap();
+        create(old.path().to_str().unwrap(), true).unwrap().finish().unwrap();
+        let metadata = old.path().metadata().unwrap();
         assert_eq!((metadata.permissions().mode() & 0o777, metadata.len()), (0o600, 0));
     }
 }
