@@ -8,7 +8,7 @@ use crate::support::{
     start_with_client, wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::{Error, Lock, Migration, with_client};
 
 /// An upper bound on the number of polls that any migration in this file needs.
@@ -249,4 +249,19 @@ async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
         Ok(())
     })
     .await
+}
+
+/// Regression test: a refused check of the lock znode counted as a lost lock, so the migration retried forever.
+#[tokio::test]
+async fn migration_fails_if_the_lock_check_is_refused() -> TestResult {
+    let (service, other) = setup().await?;
+    for name in ["migrations", "migrations/shop", "migrations/shop-lock"] {
+        service.create_znode(&service.path(name)).await?;
+    }
+    let unreadable = vec![Acl::new(Perms::parse("cdwa").ok_or("no permissions")?, "world", "anyone")];
+    let client = Client::builder().hosts(service.hosts()).acl(unreadable).connect().await?;
+    let refused = soon("`apply` returns", two_step_migration(&service, &client).apply()).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    assert!(other.exists(&service.path("shelf")).await?.is_none());
+    Ok(())
 }

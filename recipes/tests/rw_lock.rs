@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy,
-    wait_for_children,
+    wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -334,5 +334,40 @@ async fn slow_downgrade_does_not_extend_the_lease() -> TestResult {
     // One round trip lets the expired timers run.
     client.exists("/").await?;
     assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
+    Ok(())
+}
+
+/// Regression test: a holder that replaced its znode between the listing and the read of that znode was left out of the
+/// contenders, so `request_revoke` reported a free lock.
+#[tokio::test]
+async fn request_revoke_finds_a_holder_that_downgrades_during_the_call() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("lock"));
+    let writer = RwLock::write(&path).on(&other).await?;
+    client.sync(&path).await?;
+    let lock = RwLock::at(&path).on(&client);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+    let downgrade = async {
+        wait_for_fault(&proxy).await?;
+        let reader = writer.downgrade().await?;
+        proxy.heal();
+        TestResult::Ok(reader)
+    };
+    let (asked, reader) = tokio::join!(soon("`request_revoke` returns", lock.request_revoke("")), downgrade);
+    let (reader, asked) = (reader?, asked??);
+    let paths: Vec<_> = asked.iter().map(|holder| holder.contender.path.as_str()).collect();
+    assert_eq!(paths, [reader.path()]);
+    Ok(())
+}
+
+/// Regression test: if the lock had other contenders, `try_upgrade` returned a read guard whose znode had been deleted.
+#[tokio::test]
+async fn try_upgrade_reports_a_deleted_znode_despite_other_contenders() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let lock = RwLock::at(service.path("lock")).on(&client);
+    let (reader, _other_reader) = (lock.read().await?, lock.read().await?);
+    client.delete(reader.path(), Version::Any).await?;
+    let outcome = reader.try_upgrade().await;
+    assert!(matches!(outcome, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{outcome:?}");
     Ok(())
 }

@@ -84,3 +84,19 @@ async fn conforming_writes_are_applied() -> TestResult {
     assert!(matches!(Schema::new().rule("no/pattern", |rule| rule), Err(Error::Invalid(_))));
     Ok(())
 }
+
+/// Regression test: the pattern `/*` also matched the root znode.
+#[test]
+fn star_does_not_match_the_root() -> TestResult {
+    let data = menagerie_recipes::Bytes::new();
+    let schema = Schema::strict().rule("/*", |rule| rule)?;
+    assert!(schema.check_set_data("/", &data).is_err());
+    assert!(schema.check_delete("/").is_err());
+    assert!(schema.check_create("/", &data, CreateMode::Persistent).is_err());
+    // A sequential create with the path `/` creates a child of the root.
+    schema.check_create("/", &data, CreateMode::PersistentSequential)?;
+    for pattern in ["/", "/**"] {
+        Schema::strict().rule(pattern, |rule| rule)?.check_set_data("/", &data)?;
+    }
+    Ok(())
+}

@@ -394,3 +394,29 @@ async fn commit_fails_if_the_witness_write_is_refused() -> TestResult {
     assert_eq!(number(&other, a).await?, 0);
     Ok(())
 }
+
+/// Regression test: a multi reports only its first failure, so `NOTEMPTY` for one delete hid a stale read of another
+/// znode. The transaction failed instead of running again.
+#[tokio::test]
+async fn stale_read_causes_a_retry_although_an_earlier_operation_is_rejected() -> TestResult {
+    let (service, client, a, b) = setup().await?;
+    let (runs, client, a, b) = (&AtomicUsize::new(0), &client, &a, &b);
+    let child = &format!("{b}/child");
+    // `a` counts the children of `b`. The commit deletes `b` before `a`.
+    let children = transactions(&service, client)
+        .run(|t| async move {
+            let children = t.get::<i64>(a).await?.unwrap_or(0);
+            if runs.fetch_add(1, Ordering::SeqCst) == 0 {
+                let multi = client.multi().create(child, "", CreateMode::Persistent);
+                multi.set_data(a, "1", Version::Any).commit().await?;
+            }
+            if children == 0 {
+                t.delete(a)?;
+                t.delete(b)?;
+            }
+            Ok::<_, Error>(children)
+        })
+        .await?;
+    assert_eq!((children, runs.load(Ordering::SeqCst)), (1, 2));
+    Ok(())
+}
