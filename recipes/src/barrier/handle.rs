@@ -105,6 +105,9 @@ impl BarrierHandle {
     /// Also succeeds if the barrier is already up. If a process holds it through a guard, this call changes nothing,
     /// and the barrier still ends with that guard or its session.
     ///
+    /// The request is retried after a lost reply. If another client lifts the barrier before this call returns, the
+    /// retry may therefore raise it again.
+    ///
     /// # Errors
     /// [`Error::Client`] if the server rejects the request.
     ///

@@ -73,7 +73,7 @@ impl MigrationRunner<'_> {
             let Err(error) = step.append_to(multi).commit().await else { return Ok(()) };
             match error.multi_failure() {
                 // The lock is gone. The caller rereads the records, which show whether an earlier attempt was applied.
-                Some((LOCK_OP, _)) => return Err(Error::lost(held.path(), LossReason::NodeDeleted)),
+                Some((LOCK_OP, ErrorCode::NoNode)) => return Err(Error::lost(held.path(), LossReason::NodeDeleted)),
                 // Only the lock holder creates records, so an earlier attempt with a lost reply created this one.
                 Some((RECORD_OP, ErrorCode::NodeExists)) if may_have_applied => return Ok(()),
                 Some((index, _)) if index >= FIRST_STEP_OP => {

@@ -53,7 +53,7 @@ impl ZnodeMigrationStep {
         ZnodeMigrationStep { name, operations: Vec::new() }
     }
 
-    /// Adds an operation that creates a persistent znode with an open ACL.
+    /// Adds an operation that creates a persistent znode with the client's default ACL.
     ///
     /// The parent must already exist or be created by an earlier operation.
     pub fn create(self, path: impl Into<String>, data: impl Into<Bytes>) -> Self {

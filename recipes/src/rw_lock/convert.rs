@@ -11,7 +11,7 @@ use tracing::debug;
 use super::naming::RwNamingScheme;
 use super::{ReadGuard, RwLockGuard, RwLockMode, WriteGuard};
 use crate::common::error::{Error, LossReason};
-use crate::common::retry::until_answered;
+use crate::common::retry::children_or_empty;
 use crate::common::{number, random};
 use crate::guard::held::HeldResource;
 use crate::wait_queue::queue::contenders;
@@ -102,13 +102,14 @@ impl ReadGuard {
         Ok(Ok(RwLockGuard::new(writer, params)))
     }
 
-    /// Returns `true` if the lock has no contenders other than the znodes in `own`.
+    /// Returns `true` if the lock has no contenders other than the znodes in `own`. Fails with [`Error::Lost`] if
+    /// this guard's znode is missing.
     async fn is_alone(&self, own: &[&str]) -> Result<bool, Error> {
         let directory = path::parent(self.path());
-        let names = match until_answered(|| self.client().get_children(directory)).await {
-            Err(error) if error.is_no_node() => return Err(Error::lost(self.path(), LossReason::NodeDeleted)),
-            names => names?,
-        };
+        let names = children_or_empty(self.client(), directory).await?;
+        if !names.iter().any(|name| name == path::name(self.path())) {
+            return Err(Error::lost(self.path(), LossReason::NodeDeleted));
+        }
         let scheme = RwNamingScheme { naming: self.params.naming, mode: RwLockMode::Read };
         let queue = contenders(&scheme, directory, names)?;
         Ok(queue.iter().all(|(_, name)| own.iter().any(|own| path::name(own) == name)))

@@ -94,8 +94,8 @@ impl Schema {
     /// Appends a rule for the paths that match `pattern`.
     ///
     /// Each path segment of a pattern may contain one `*`, which matches any part of that segment, as in `/jobs/*` or
-    /// `/jobs/job-*`. A final segment `**` matches all descendants. A sequential znode is matched by its requested
-    /// path, without the sequence number.
+    /// `/jobs/job-*`. A final segment `**` matches all descendants. Only `/` and `/**` match the root znode. A
+    /// sequential znode is matched by its requested path, without the sequence number.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the pattern is malformed.
@@ -114,7 +114,7 @@ impl Schema {
     /// # Errors
     /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_create(&self, path: &str, data: &Bytes, mode: CreateMode) -> Result<(), Error> {
-        self.check(path, |rule| rule.check_create(data, mode))
+        self.check(path, mode.is_sequential(), |rule| rule.check_create(data, mode))
     }
 
     /// Checks whether the schema allows setting the data of `path` to `data`.
@@ -122,7 +122,7 @@ impl Schema {
     /// # Errors
     /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_set_data(&self, path: &str, data: &Bytes) -> Result<(), Error> {
-        self.check(path, |rule| rule.check_data(data))
+        self.check(path, false, |rule| rule.check_data(data))
     }
 
     /// Checks whether the schema allows deleting `path`.
@@ -130,12 +130,19 @@ impl Schema {
     /// # Errors
     /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_delete(&self, path: &str) -> Result<(), Error> {
-        self.check(path, SchemaRule::check_delete)
+        self.check(path, false, SchemaRule::check_delete)
     }
 
-    fn check(&self, path: &str, check: impl FnOnce(&SchemaRule) -> Result<(), String>) -> Result<(), Error> {
+    fn check(
+        &self,
+        path: &str,
+        is_sequential: bool,
+        check: impl FnOnce(&SchemaRule) -> Result<(), String>,
+    ) -> Result<(), Error> {
         let violation = |rule: &str, detail| Error::Schema { path: path.to_owned(), rule: rule.to_owned(), detail };
-        match self.rules.iter().find(|rule| rule.matches(path)) {
+        // For a sequential create, the path `/` names a child of the root.
+        let is_root = path == "/" && !is_sequential;
+        match self.rules.iter().find(|rule| if is_root { rule.matches_root() } else { rule.matches(path) }) {
             Some(rule) => check(rule).map_err(|problem| violation(rule.pattern(), problem)),
             None if self.is_strict => Err(violation(NO_RULE, "writes are not allowed".to_owned())),
             None => Ok(()),

@@ -49,6 +49,11 @@ impl PathPattern {
         &self.text
     }
 
+    /// Returns `true` if the pattern matches the root znode. The root has no name, so a `*` does not match it.
+    pub(super) fn matches_root(&self) -> bool {
+        matches!(self.text.as_str(), "/" | "/**")
+    }
+
     pub(super) fn matches(&self, path: &str) -> bool {
         let Some(rest) = path.strip_prefix('/') else { return false };
         let mut parts = rest.split('/');

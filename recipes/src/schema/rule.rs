@@ -113,6 +113,10 @@ impl SchemaRule {
         self.pattern.matches(path)
     }
 
+    pub(super) fn matches_root(&self) -> bool {
+        self.pattern.matches_root()
+    }
+
     pub(super) fn check_create(&self, data: &Bytes, mode: CreateMode) -> Result<(), String> {
         self.ephemeral.check(mode.is_ephemeral(), "ephemeral")?;
         self.sequential.check(mode.is_sequential(), "sequential")?;

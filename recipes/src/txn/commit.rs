@@ -42,7 +42,17 @@ impl TxnCommitter<'_> {
                 rw_set.reads.insert(path.clone(), RecordedRead::absent(self.client, path).await?);
             }
         }
-        self.apply(&plan::plan(&rw_set, &present)).await
+        let rejection = match self.apply(&plan::plan(&rw_set, &present)).await {
+            Err(Error::Client(error)) if error.multi_failure().is_some() && !rw_set.reads.is_empty() => error,
+            outcome => return outcome,
+        };
+        // A multi reports only its first failure, so a later operation may have had a conflict. The closure may then
+        // have chosen the rejected write because of a stale read.
+        match self.check_reads(rw_set).await {
+            Ok(conflict @ CommitOutcome::Conflict(_)) => Ok(conflict),
+            Err(error) if error.is_session_over() => Err(error),
+            _ => Err(rejection.into()),
+        }
     }
 
     /// Checks that the transaction's reads form a consistent snapshot, and ignores its writes. Returns `Committed` if
@@ -51,6 +61,11 @@ impl TxnCommitter<'_> {
         if rw_set.reads.len() < 2 {
             return Ok(CommitOutcome::Committed);
         }
+        self.check_reads(rw_set).await
+    }
+
+    /// Returns `Committed` if all reads are still valid. Ignores the writes.
+    async fn check_reads(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
         let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..rw_set }, &BTreeMap::new());
         // The multi has no net effect, so it is safe to retry.
         match until_answered(|| plan::append_to(&plan, self.client.multi()).commit()).await {

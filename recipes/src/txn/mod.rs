@@ -31,7 +31,8 @@
 //! with each other.
 //!
 //! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
-//! consistent snapshot.
+//! consistent snapshot. If the server rejects a write, the reads are checked too, and the closure runs again if one of
+//! them is stale.
 //!
 //! # Failure handling
 //!

@@ -123,8 +123,8 @@ impl TxnContext {
 
     /// Buffers a write of `data` to `path`.
     ///
-    /// If the znode does not exist, the commit creates it as a persistent znode with an open ACL. Its parent must then
-    /// exist or be written in the same transaction.
+    /// If the znode does not exist, the commit creates it as a persistent znode with the client's default ACL. Its
+    /// parent must then exist or be written in the same transaction.
     ///
     /// # Errors
     /// Returns [`Error::Path`] if the path is invalid.

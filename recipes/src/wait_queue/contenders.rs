@@ -1,6 +1,6 @@
 //! Listing and watching the contenders in a wait queue, without joining it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -13,12 +13,13 @@ use menagerie_core::wire::{Stat, path};
 
 use super::queue::sorted_contenders;
 use crate::common::error::Error;
+use crate::common::number::{is_from_counter, is_overflowed};
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{self, RevocationRequest};
-use crate::reliable_write::protected::NamingScheme;
+use crate::reliable_write::protected::{ChildNameKind, NamingScheme};
 
 /// A holder or waiter in the queue of a lock, semaphore or election.
 ///
@@ -58,8 +59,22 @@ pub(crate) async fn list(
     directory: &str,
     naming: &dyn NamingScheme,
 ) -> Result<Vec<ContenderInfo>, Error> {
-    let names = children_or_empty(client, directory).await?;
-    read_contenders(client, directory, naming, names).await
+    let mut names = children_or_empty(client, directory).await?;
+    loop {
+        let queue = sorted_contenders(client, naming, directory, names).await?;
+        let (found, missing) = read_contenders(client, directory, &queue).await?;
+        if missing.is_empty() {
+            return Ok(found);
+        }
+        // A missing contender has either left or replaced its znode, as a downgrade or a reclaim does. Start again only
+        // for a replacement, because contenders leave a busy queue all the time.
+        names = children_or_empty(client, directory).await?;
+        let listed: BTreeSet<&String> = queue.iter().collect();
+        let mut added = names.iter().filter(|name| !listed.contains(name));
+        if !added.any(|new| missing.iter().any(|old| may_replace(naming, new, old))) {
+            return Ok(found);
+        }
+    }
 }
 
 /// Returns a stream that yields the contender list now and whenever a contender joins or leaves. It ends after its
@@ -181,26 +196,34 @@ impl ContenderStreamState {
     }
 }
 
+/// Reads the znodes in `queue`. Returns the existing contenders, and the names of the znodes deleted since the listing.
 async fn read_contenders(
     client: &Client,
     directory: &str,
-    naming: &dyn NamingScheme,
-    names: Vec<String>,
-) -> Result<Vec<ContenderInfo>, Error> {
-    let queue = sorted_contenders(client, naming, directory, names).await?;
+    queue: &[String],
+) -> Result<(Vec<ContenderInfo>, Vec<String>), Error> {
     // Send all reads before awaiting any, so that they share one round trip.
     let reads: Vec<_> =
-        queue.into_iter().map(|name| path::join(directory, &name)).map(|path| (client.get_data(&path), path)).collect();
-    let mut found = Vec::with_capacity(reads.len());
+        queue.iter().map(|name| path::join(directory, name)).map(|path| (client.get_data(&path), path)).collect();
+    let (mut found, mut missing) = (Vec::with_capacity(reads.len()), Vec::new());
     for (read, path) in reads {
         match await_or_retry(read, || client.get_data(&path)).await {
             Ok((data, stat)) => found.push(decode(path, &data, &stat)),
-            // The contender left after the listing.
-            Err(error) if error.is_no_node() => {}
+            Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(found)
+    Ok((found, missing))
+}
+
+/// Returns `true` if the znode named `new` may have taken the queue position of the znode named `old`.
+fn may_replace(naming: &dyn NamingScheme, new: &str, old: &str) -> bool {
+    let (ChildNameKind::Contender(new), ChildNameKind::Contender(old)) = (naming.classify(new), naming.classify(old))
+    else {
+        return false;
+    };
+    // A replacement has the same sequence number, or a synthetic one if that number had overflowed.
+    if is_overflowed(old) { !is_from_counter(new) && !is_overflowed(new) } else { new == old }
 }
 
 fn decode(path: String, data: &Bytes, stat: &Stat) -> ContenderInfo {
