@@ -46,7 +46,7 @@ impl TaskKind for Square {
 }
 
 /// Creates a worker that squares numbers, slowly enough to watch.
-fn worker(client: &Client, name: &str, report: Arc<EventReporter>) -> Worker {
+fn worker(client: &Client, name: &str, report: Arc<DemoEventReporter>) -> Worker {
     let (me, events) = (name.to_owned(), Arc::clone(&report));
     Worker::new()
         .on(client)
@@ -67,7 +67,7 @@ fn worker(client: &Client, name: &str, report: Arc<EventReporter>) -> Worker {
         .on_event(move |event| events.on_worker_event(&me, event))
 }
 
-fn master(client: &Client, name: &str, report: Arc<EventReporter>) -> Master {
+fn master(client: &Client, name: &str, report: Arc<DemoEventReporter>) -> Master {
     let me = name.to_owned();
     Master::new().on(client).name(name).on_event(move |event| report.on_master_event(&me, event))
 }
@@ -122,7 +122,7 @@ async fn show_progress(tasks: &TaskClient, bars: &MultiProgress, style: &Progres
 }
 
 async fn demo() -> Result {
-    let report = Arc::new(EventReporter::default());
+    let report = Arc::new(DemoEventReporter::default());
     let mut cluster = DemoCluster::start(Arc::clone(&report)).await?;
     let client = Client::builder().hosts(cluster.ensemble.connect_string()).session_timeout(DEMO_TIMEOUT);
     let client = client.connect().await?;
@@ -151,7 +151,7 @@ async fn demo() -> Result {
 
 /// Prints the events of masters and workers, and records the ones that the demo needs.
 #[derive(Default)]
-struct EventReporter {
+struct DemoEventReporter {
     /// The live display. It is hidden unless standard error is a terminal.
     bars: MultiProgress,
     events: Mutex<RecordedEvents>,
@@ -164,7 +164,7 @@ struct RecordedEvents {
     committed: Vec<String>,
 }
 
-impl EventReporter {
+impl DemoEventReporter {
     /// Prints a line above the live display.
     fn print(&self, line: impl Display) {
         self.bars.suspend(|| println!("{line}"));
@@ -207,11 +207,11 @@ impl EventReporter {
 struct DemoCluster {
     ensemble: Ensemble,
     processes: BTreeMap<&'static str, SimulatedProcess>,
-    report: Arc<EventReporter>,
+    report: Arc<DemoEventReporter>,
 }
 
 impl DemoCluster {
-    async fn start(report: Arc<EventReporter>) -> Result<Self> {
+    async fn start(report: Arc<DemoEventReporter>) -> Result<Self> {
         let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
         let ensemble = ensemble.start().await?;
         let (hosts, leader) = (ensemble.connect_string(), ensemble.leader().await);
@@ -325,7 +325,7 @@ async fn run(cli: Cli) -> Result {
     let session_timeout = Duration::from_millis(cli.session_timeout_ms);
     let client = Client::builder().hosts(cli.connect).session_timeout(session_timeout).connect().await?;
     let tasks = TaskClient::new().on(&client);
-    let report = Arc::new(EventReporter::default());
+    let report = Arc::new(DemoEventReporter::default());
     report.bars.set_draw_target(ProgressDrawTarget::hidden());
     let or_default =
         |name: Option<String>, role: &str| name.unwrap_or_else(|| format!("{role}-{}", std::process::id()));

@@ -80,7 +80,7 @@ pub use recovery::{RecoveredData, readable_prefix, recover, recover_from_snapsho
 pub use report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};
-pub use startup::{LocalHistory, StartedStorage, StorageStartOptions, start};
+pub use startup::{LocalHistoryIntegrity, StartedStorage, StorageStartOptions, start};
 pub use store::{DurableStore, StoreOptions};
 pub use trigger::{SnapshotAction, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};

@@ -41,7 +41,7 @@ pub struct StorageStartOptions {
 
 /// Whether a server's files still hold the transactions that it has acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LocalHistory {
+pub enum LocalHistoryIntegrity {
     /// Nothing is missing. The epochs of a standalone server are 0.
     Intact {
         /// The content of `acceptedEpoch`.
@@ -68,7 +68,7 @@ pub struct StartedStorage {
     /// The recovered state. It is empty if the history is lost, so that no client can read a damaged tree.
     pub data: RecoveredData,
     /// Whether the member may serve, lead and vote.
-    pub history: LocalHistory,
+    pub history: LocalHistoryIntegrity,
     /// The store for all further writes.
     pub store: DurableStore,
 }
@@ -114,10 +114,10 @@ struct StorageStartup<'a> {
 
 impl StorageStartup<'_> {
     /// Loads the state, and fails if anything is missing.
-    fn check(&self) -> Result<(RecoveredData, LocalHistory), Error> {
+    fn check(&self) -> Result<(RecoveredData, LocalHistoryIntegrity), Error> {
         let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);
         if !self.options.is_member {
-            return Ok((self.load()?, LocalHistory::Intact { accepted: 0, current: 0 }));
+            return Ok((self.load()?, LocalHistoryIntegrity::Intact { accepted: 0, current: 0 }));
         }
         let is_new = self.apply_empty_directory_rules()?;
         if EpochFile::current(snap_dir).is_marked_no_history(disk)? {
@@ -131,7 +131,14 @@ impl StorageStartup<'_> {
             return Err(self.mismatch(format!("currentEpoch is {current}, but there is no snapshot and no log")));
         }
         let is_unconfirmed = accepted == 0 && data.last_zxid == Zxid::ZERO && !is_new;
-        Ok((data, if is_unconfirmed { LocalHistory::Unconfirmed } else { LocalHistory::Intact { accepted, current } }))
+        Ok((
+            data,
+            if is_unconfirmed {
+                LocalHistoryIntegrity::Unconfirmed
+            } else {
+                LocalHistoryIntegrity::Intact { accepted, current }
+            },
+        ))
     }
 
     fn load(&self) -> Result<RecoveredData, Error> {
@@ -198,15 +205,15 @@ impl StorageStartup<'_> {
         Ok(())
     }
 
-    fn open_intact(&self, data: RecoveredData, history: LocalHistory) -> Result<StartedStorage, Error> {
+    fn open_intact(&self, data: RecoveredData, history: LocalHistoryIntegrity) -> Result<StartedStorage, Error> {
         let disk = self.disk.as_ref();
         damage::clear(disk, self.snap_dir)?;
         let mut marks = self.watermarks()?;
         match history {
-            LocalHistory::Intact { accepted, current } if self.options.is_member => {
+            LocalHistoryIntegrity::Intact { accepted, current } if self.options.is_member => {
                 marks.epochs = Some((accepted, current));
             }
-            LocalHistory::Unconfirmed => marks.epochs = Some((0, 0)),
+            LocalHistoryIntegrity::Unconfirmed => marks.epochs = Some((0, 0)),
             _ => {}
         }
         // The member is about to report these transactions to its peers, whether or not it has acknowledged them.
@@ -236,7 +243,7 @@ impl StorageStartup<'_> {
             report: RecoveryReport::default(),
         };
         let store = self.store().with_watermarks(writer, Some(accepted));
-        Ok(StartedStorage { data, history: LocalHistory::Lost { accepted, current, reason }, store })
+        Ok(StartedStorage { data, history: LocalHistoryIntegrity::Lost { accepted, current, reason }, store })
     }
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.

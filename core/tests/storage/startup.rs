@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, DurableStore, Error, LocalHistory, MemDisk, RecoverOptions, StartedStorage, StorageStartOptions,
-    StoreOptions, TxnLog, TxnLogOptions, snapshot,
+    self, Disk, DurableStore, Error, LocalHistoryIntegrity, MemDisk, RecoverOptions, StartedStorage,
+    StorageStartOptions, StoreOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
@@ -20,7 +20,7 @@ const SNAP: &str = "/data";
 const LOG: &str = "/logs";
 const LOGS: [&str; 3] = ["/logs/log.100000001", "/logs/log.200000001", "/logs/log.300000001"];
 const LAST: Zxid = Zxid::new(3, 4);
-const INTACT: LocalHistory = LocalHistory::Intact { accepted: 3, current: 3 };
+const INTACT: LocalHistoryIntegrity = LocalHistoryIntegrity::Intact { accepted: 3, current: 3 };
 
 fn options() -> StorageStartOptions {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
@@ -82,7 +82,7 @@ fn remove(mem: &MemDisk, path: &str) {
 }
 
 fn is_lost(mem: &MemDisk) -> bool {
-    matches!(start(mem).history, LocalHistory::Lost { .. })
+    matches!(start(mem).history, LocalHistoryIntegrity::Lost { .. })
 }
 
 /// Performs a member's writes for a SNAP sync with the leader of epoch 4.
@@ -110,7 +110,7 @@ fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
         let bytes = mem.contents(Path::new(path)).unwrap();
         remove(&mem, path);
         let started = start(&mem);
-        assert!(matches!(started.history, LocalHistory::Lost { accepted: 3, current: 3, .. }), "{path}");
+        assert!(matches!(started.history, LocalHistoryIntegrity::Lost { accepted: 3, current: 3, .. }), "{path}");
         assert_eq!(started.data.last_zxid, Zxid::ZERO, "{path}");
         mem.insert_file(Path::new(path), &bytes);
         let started = start(&mem);
@@ -213,7 +213,7 @@ fn truncation_by_zookeeper_is_no_loss() {
     mem.insert_file(Path::new("/data/acceptedEpoch"), b"4");
     TxnLog::open(shared(&mem), LOG, TxnLogOptions::default()).truncate(Zxid::new(2, 4)).unwrap();
     let damaged = mem.fork();
-    assert_eq!(start(&mem).history, LocalHistory::Intact { accepted: 4, current: 3 });
+    assert_eq!(start(&mem).history, LocalHistoryIntegrity::Intact { accepted: 4, current: 3 });
     remove(&damaged, LOGS[1]);
     assert!(is_lost(&damaged), "committed epochs are still checked");
 }
@@ -224,15 +224,18 @@ fn empty_member_is_trusted_only_if_it_is_declared_new() {
         start_with(mem, &StorageStartOptions { autocreate, is_declared_new, ..options() }).unwrap().history
     };
     let mem = empty_disk();
-    assert_eq!(history(&mem, true, false), LocalHistory::Unconfirmed);
-    assert!(matches!(history(&mem, false, false), LocalHistory::Lost { .. }));
-    assert!(matches!(history(&mem, true, false), LocalHistory::Lost { .. }), "the loss is durable");
-    assert_eq!(history(&mem, false, true), LocalHistory::Intact { accepted: 0, current: 0 });
+    assert_eq!(history(&mem, true, false), LocalHistoryIntegrity::Unconfirmed);
+    assert!(matches!(history(&mem, false, false), LocalHistoryIntegrity::Lost { .. }));
+    assert!(matches!(history(&mem, true, false), LocalHistoryIntegrity::Lost { .. }), "the loss is durable");
+    assert_eq!(history(&mem, false, true), LocalHistoryIntegrity::Intact { accepted: 0, current: 0 });
     let (mem, _) = member();
     for path in LOGS {
         remove(&mem, path);
     }
-    assert!(matches!(history(&mem, true, true), LocalHistory::Lost { .. }), "the marker does not hide lost logs");
+    assert!(
+        matches!(history(&mem, true, true), LocalHistoryIntegrity::Lost { .. }),
+        "the marker does not hide lost logs"
+    );
 }
 
 #[test]
@@ -246,12 +249,12 @@ fn interrupted_resync_leaves_the_member_without_history_and_keeps_its_files() {
             let is_done = resync(&mem, &mut store, &history).is_ok();
             mem.crash(|all| all.min(crash));
             let mut started = start(&mem);
-            if matches!(started.history, LocalHistory::Lost { .. }) {
+            if matches!(started.history, LocalHistoryIntegrity::Lost { .. }) {
                 assert!(!is_done);
                 resync(&mem, &mut started.store, &history).unwrap();
                 started = start(&mem);
             }
-            let repaired = (LocalHistory::Intact { accepted: 4, current: 4 }, LAST);
+            let repaired = (LocalHistoryIntegrity::Intact { accepted: 4, current: 4 }, LAST);
             assert_eq!((started.history, started.data.last_zxid), repaired, "{lost} {failing}");
             assert!(["/data/snapshot.0", LOGS[0], LOGS[1]].iter().all(|path| is_kept(&mem, path, LAST)), "{failing}");
             if is_done {
@@ -274,7 +277,10 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
             let is_done = start_with(&mem, &options()).is_ok();
             mem.crash(|all| all.min(crash));
             let started = start(&mem);
-            assert!(matches!(started.history, LocalHistory::Intact { accepted: 10_003.., current: 1 }), "{failing}");
+            assert!(
+                matches!(started.history, LocalHistoryIntegrity::Intact { accepted: 10_003.., current: 1 }),
+                "{failing}"
+            );
             assert_eq!(started.data.last_zxid, prefix);
             assert!(is_kept(&mem, LOGS[0], prefix) && is_kept(&mem, LOGS[2], prefix), "{failing}");
             // `accept_loss` applies only once, so a later loss is detected again.

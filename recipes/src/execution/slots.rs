@@ -64,7 +64,7 @@ impl HandlerSlot {
         handler: impl FnOnce() -> Result<T, HandlerError> + Send + 'static,
     ) -> Result<T, HandlerError> {
         let (slot, span) = (Arc::new(self), Span::current());
-        let mut guard = AbandonSlotOnDrop(Some(Arc::clone(&slot)));
+        let mut guard = AbandonHandlerSlotOnDrop(Some(Arc::clone(&slot)));
         let joined = tokio::task::spawn_blocking(move || {
             let _slot = slot;
             span.in_scope(handler)
@@ -86,9 +86,9 @@ impl Drop for HandlerSlot {
     }
 }
 
-struct AbandonSlotOnDrop(Option<Arc<HandlerSlot>>);
+struct AbandonHandlerSlotOnDrop(Option<Arc<HandlerSlot>>);
 
-impl Drop for AbandonSlotOnDrop {
+impl Drop for AbandonHandlerSlotOnDrop {
     fn drop(&mut self) {
         if let Some(slot) = &self.0 {
             warn!("blocking handler cannot be stopped; its slot stays occupied until it returns");

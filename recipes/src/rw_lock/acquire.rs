@@ -10,7 +10,7 @@ use tracing::{Instrument, debug_span};
 
 use super::guard::RwNodeParams;
 use super::naming::RwNamingScheme;
-use super::{RwContender, RwLockAccess, RwLockGuard, RwNaming};
+use super::{RwContender, RwLockGuard, RwLockModeMarker, RwNaming};
 use crate::common::error::Error;
 use crate::guard::held::{HeldResource, with};
 use crate::session::ambient;
@@ -42,7 +42,7 @@ pub struct RwLockBuilder<A> {
     access: PhantomData<A>,
 }
 
-impl<A: RwLockAccess> RwLockBuilder<A> {
+impl<A: RwLockModeMarker> RwLockBuilder<A> {
     with!(RwLockGuard<A>, RwLockGuard::release);
 
     options!();
@@ -105,7 +105,7 @@ impl<A: RwLockAccess> RwLockBuilder<A> {
     }
 }
 
-impl<A: RwLockAccess> IntoFuture for RwLockBuilder<A> {
+impl<A: RwLockModeMarker> IntoFuture for RwLockBuilder<A> {
     type Output = Result<RwLockGuard<A>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

@@ -75,24 +75,24 @@ pub enum WriteAccess {}
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::rw_lock::{RwLockAccess, RwLockGuard, RwLock};
-/// fn describe<A: RwLockAccess>(guard: &RwLockGuard<A>) -> String {
+/// use menagerie_recipes::rw_lock::{RwLockModeMarker, RwLockGuard, RwLock};
+/// fn describe<A: RwLockModeMarker>(guard: &RwLockGuard<A>) -> String {
 ///     format!("{:?} with token {}", A::MODE, guard.token())
 /// }
 /// let guard = RwLock::read("/ledger").on(&client).await?;
 /// assert!(describe(&guard).starts_with("Read"));
 /// # Ok(()) });
 /// ```
-pub trait RwLockAccess: sealed::Sealed + Send + Sync + 'static {
+pub trait RwLockModeMarker: sealed::Sealed + Send + Sync + 'static {
     /// The `RwLockMode` that this marker type stands for.
     const MODE: RwLockMode;
 }
 
-impl RwLockAccess for ReadAccess {
+impl RwLockModeMarker for ReadAccess {
     const MODE: RwLockMode = RwLockMode::Read;
 }
 
-impl RwLockAccess for WriteAccess {
+impl RwLockModeMarker for WriteAccess {
     const MODE: RwLockMode = RwLockMode::Write;
 }
 

@@ -90,4 +90,4 @@ mod txn_node;
 pub use coordinator::{CoordinatorBuilder, TwoPhaseCoordinator};
 pub use participant::{TwoPhaseParticipant, VoteOutcome};
 pub use record::{TwoPhaseDecision, TwoPhaseVote};
-pub use transactions::{TwoPhaseTxn, TwoPhaseTxnHandle, UnfinishedTxn};
+pub use transactions::{TwoPhaseTxn, TwoPhaseTxnHandle, UnfinishedTwoPhaseTxn};

@@ -49,7 +49,7 @@ impl TwoPhaseTxn {
     }
 
     /// Lists the unfinished transactions under `path`. See [`TwoPhaseTxnHandle::unfinished`].
-    pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTxn>, Error> {
+    pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
         TwoPhaseTxn::at(path).unfinished().await
     }
 
@@ -115,7 +115,7 @@ pub struct TwoPhaseTxnHandle {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct UnfinishedTxn {
+pub struct UnfinishedTwoPhaseTxn {
     /// The transaction's ID, for use with [`TwoPhaseTxn::resume`] and [`TwoPhaseTxn::participant`].
     pub id: String,
     /// The names of all participants.
@@ -160,17 +160,17 @@ impl TwoPhaseTxnHandle {
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
-    pub async fn unfinished(&self) -> Result<Vec<UnfinishedTxn>, Error> {
+    pub async fn unfinished(&self) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         until_answered(|| client.sync(&self.path)).await?;
         let names = children_or_empty(&client, &self.path).await?;
-        let mut found: Vec<(Zxid, UnfinishedTxn)> = Vec::new();
+        let mut found: Vec<(Zxid, UnfinishedTwoPhaseTxn)> = Vec::new();
         for id in names.into_iter().filter(|name| Uuid::try_parse(name).is_ok()) {
             match self.node(&id).await?.read().await {
                 Ok(state) => {
                     let created = state.created_zxid();
                     let TwoPhaseRecord { decision, participants, payload, .. } = state.record;
-                    found.push((created, UnfinishedTxn { id, participants, payload, decision }));
+                    found.push((created, UnfinishedTwoPhaseTxn { id, participants, payload, decision }));
                 }
                 Err(Error::Client(error)) if error.is_no_node() => {}
                 Err(error) => return Err(error),

@@ -48,7 +48,7 @@ pub(super) async fn run(
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
         let pace = scheduler.as_ref().map_or(RequestPacing::ClosedLoop, |scheduler| scheduler.pace(number));
-        let (stats, window, ops) = (ConnectionLoadStats::new()?, window.clone(), ops.clone());
+        let (stats, window, ops) = (BenchConnectionStats::new()?, window.clone(), ops.clone());
         match worker {
             LoadConnection::Client(worker) => tasks.spawn(worker.run(pace, stats, window, ops)),
             LoadConnection::Raw(session, requests) => tasks.spawn(run_raw(session, requests, stats, window, ops)),
@@ -136,7 +136,7 @@ struct ClientLoadWorker {
 }
 
 /// The measurements of one connection.
-struct ConnectionLoadStats {
+struct BenchConnectionStats {
     latencies: Histogram<u64>,
     errors: BTreeMap<String, u64>,
     directory: String,
@@ -154,10 +154,10 @@ impl ClientLoadWorker {
     async fn run(
         mut self,
         mut pace: RequestPacing,
-        mut stats: ConnectionLoadStats,
+        mut stats: BenchConnectionStats,
         mut window: MeasurementWindow,
         ops: Arc<AtomicU64>,
-    ) -> ConnectionLoadStats {
+    ) -> BenchConnectionStats {
         let mut in_flight = InFlightRequests::with_capacity(self.depth);
         loop {
             while in_flight.len() < self.depth
@@ -189,7 +189,7 @@ impl ClientLoadWorker {
             }
         }
         self.drain(in_flight, pace, &mut stats, &mut window).await;
-        ConnectionLoadStats { directory: self.requests.directory, created: self.requests.created, ..stats }
+        BenchConnectionStats { directory: self.requests.directory, created: self.requests.created, ..stats }
     }
 
     /// Waits up to `DRAIN_TIMEOUT` for the requests in flight, so that no create races with the cleanup, and closes the
@@ -201,7 +201,7 @@ impl ClientLoadWorker {
         &self,
         mut in_flight: InFlightRequests,
         mut pace: RequestPacing,
-        stats: &mut ConnectionLoadStats,
+        stats: &mut BenchConnectionStats,
         window: &mut MeasurementWindow,
     ) {
         let is_open_loop = pace.is_open_loop();
@@ -237,10 +237,10 @@ impl ClientLoadWorker {
 async fn run_raw(
     mut session: RawSession,
     mut requests: RequestGenerator,
-    mut stats: ConnectionLoadStats,
+    mut stats: BenchConnectionStats,
     mut window: MeasurementWindow,
     ops: Arc<AtomicU64>,
-) -> ConnectionLoadStats {
+) -> BenchConnectionStats {
     let measured = window.clone();
     let work = async {
         while session.exchange(&mut requests).await.is_ok() {
@@ -266,12 +266,12 @@ async fn run_raw(
         _ = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => {}
         () = window.abandoned() => {}
     }
-    ConnectionLoadStats { directory: requests.directory, created: requests.created, ..stats }
+    BenchConnectionStats { directory: requests.directory, created: requests.created, ..stats }
 }
 
-impl ConnectionLoadStats {
+impl BenchConnectionStats {
     fn new() -> Result<Self, CreationError> {
-        Ok(ConnectionLoadStats {
+        Ok(BenchConnectionStats {
             latencies: histogram()?,
             errors: BTreeMap::new(),
             directory: String::new(),

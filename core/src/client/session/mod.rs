@@ -115,7 +115,7 @@ pub(super) enum SessionOutput<T, W> {
 
 /// A copy of the session's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct SessionSnapshot {
+pub(super) struct ClientSessionStatus {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
@@ -131,7 +131,7 @@ pub(super) struct SessionSnapshot {
     pub(super) expired_early: bool,
 }
 
-impl SessionSnapshot {
+impl ClientSessionStatus {
     /// Returns the session ID, or 0 before a session is established.
     pub(super) fn id(&self) -> i64 {
         self.credentials.map_or(0, |credentials| credentials.id)
@@ -139,7 +139,7 @@ impl SessionSnapshot {
 
     /// Returns the snapshot to use until the session task publishes one.
     pub(super) fn initial(config: &SessionConfig) -> Self {
-        SessionSnapshot {
+        ClientSessionStatus {
             credentials: config.resume,
             timeout: config.session_timeout,
             last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
@@ -409,10 +409,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Returns a copy of the session's observable state.
-    pub(super) fn snapshot(&self) -> SessionSnapshot {
+    pub(super) fn snapshot(&self) -> ClientSessionStatus {
         let credentials =
             SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
-        SessionSnapshot {
+        ClientSessionStatus {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,

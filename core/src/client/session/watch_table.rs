@@ -22,7 +22,7 @@ pub(crate) struct ClientWatchTable<W> {
 
 #[derive(Debug)]
 struct PathWatches<W> {
-    slots: [WatchSlot<W>; 4],
+    slots: [PathWatchesOfKind<W>; 4],
 }
 
 const DATA: usize = 0;
@@ -31,7 +31,7 @@ const PERSISTENT: usize = 2;
 const RECURSIVE: usize = 3;
 
 #[derive(Debug)]
-struct WatchSlot<W> {
+struct PathWatchesOfKind<W> {
     watches: Vec<WatchEntry<W>>,
     pending: u32,
     armed: bool,
@@ -246,23 +246,25 @@ impl<W: WatchSink> ClientWatchTable<W> {
 
 impl<W> PathWatches<W> {
     fn is_unused(&self) -> bool {
-        self.slots.iter().all(WatchSlot::is_unused)
+        self.slots.iter().all(PathWatchesOfKind::is_unused)
     }
 }
 
 impl<W> Default for PathWatches<W> {
     fn default() -> Self {
-        PathWatches { slots: std::array::from_fn(|_| WatchSlot { watches: Vec::new(), pending: 0, armed: false }) }
+        PathWatches {
+            slots: std::array::from_fn(|_| PathWatchesOfKind { watches: Vec::new(), pending: 0, armed: false }),
+        }
     }
 }
 
-impl<W> WatchSlot<W> {
+impl<W> PathWatchesOfKind<W> {
     fn is_unused(&self) -> bool {
         self.watches.is_empty() && self.pending == 0 && !self.armed
     }
 }
 
-impl<W: Clone> WatchSlot<W> {
+impl<W: Clone> PathWatchesOfKind<W> {
     fn watchers(&self) -> impl Iterator<Item = W> + '_ {
         self.watches.iter().map(|watch| watch.watcher.clone())
     }

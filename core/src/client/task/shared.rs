@@ -12,7 +12,7 @@ use super::published::SessionTaskStatus;
 use crate::client::HostFailure;
 use crate::client::error::ErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::session::{SessionConfig, SessionSnapshot};
+use crate::client::session::{ClientSessionStatus, SessionConfig};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
@@ -50,7 +50,7 @@ impl NewSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let published = SessionTaskStatus {
-            session: SessionSnapshot::initial(&config),
+            session: ClientSessionStatus::initial(&config),
             server: None,
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),

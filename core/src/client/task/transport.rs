@@ -23,7 +23,7 @@ use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{CallResponder, SessionTime, WatchSink};
-use crate::client::session::{ClientSession, SessionOutput, SessionSnapshot};
+use crate::client::session::{ClientSession, ClientSessionStatus, SessionOutput};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -86,7 +86,7 @@ struct SessionDriver {
     probe: Option<ProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
-    published: Option<(Option<SocketAddr>, SessionSnapshot)>,
+    published: Option<(Option<SocketAddr>, ClientSessionStatus)>,
 }
 
 type ProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;

@@ -10,8 +10,8 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, DurableStore, LocalHistory, RecoverOptions, StartedStorage, StorageStartOptions, StoreOptions,
-    TxnLogOptions,
+    self, DirLock, DurableStore, LocalHistoryIntegrity, RecoverOptions, StartedStorage, StorageStartOptions,
+    StoreOptions, TxnLogOptions,
 };
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
 
@@ -70,7 +70,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     let options = start_options(config, member.is_some())?;
     let StartedStorage { data: recovered, history, store } =
         storage::start(&disk(), &snapshot_dir, &log_dir, &options)?;
-    let loss = if let LocalHistory::Lost { reason, .. } = &history { Some(reason.clone()) } else { None };
+    let loss = if let LocalHistoryIntegrity::Lost { reason, .. } = &history { Some(reason.clone()) } else { None };
     if let Some(reason) = &loss {
         tracing::warn!(%reason, "this member may have lost data; it will not serve or vote until it has synced with a leader");
     } else if recovered.report.has_warnings() {
@@ -138,13 +138,13 @@ fn start_options(config: &ServerConfig, is_member: bool) -> Result<StorageStartO
 fn zab_state(
     config: &ServerConfig,
     member: &zab::ZabConfig,
-    history: &LocalHistory,
+    history: &LocalHistoryIntegrity,
     last: crate::wire::Zxid,
 ) -> Result<zab::RecoveredZabState, ServerError> {
     let epochs = match *history {
-        LocalHistory::Intact { accepted, current } => Epochs::new(accepted, current)?,
-        LocalHistory::Unconfirmed => Epochs::unconfirmed(),
-        LocalHistory::Lost { accepted, current, .. } => Epochs::new(accepted, current)?.with_history_lost(),
+        LocalHistoryIntegrity::Intact { accepted, current } => Epochs::new(accepted, current)?,
+        LocalHistoryIntegrity::Unconfirmed => Epochs::unconfirmed(),
+        LocalHistoryIntegrity::Lost { accepted, current, .. } => Epochs::new(accepted, current)?.with_history_lost(),
     };
     let (snapshot_dir, log_dir) = (&version_dir(&config.data_dir), &version_dir(&config.data_log_dir));
     let (entries, bytes) = (member.window_entries, member.window_bytes);

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPorts;
 use super::connection::{
-    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeDecision, catch_up_for_resume,
+    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeIdentityDecision, catch_up_for_resume,
     check_resume, describe_frame_error, take_word,
 };
 use crate::replica::ConnId;
@@ -327,9 +327,9 @@ impl SessionHandshake<'_> {
         }
         let check = check_resume(self.context, &mut request, &handle.ids());
         match check {
-            SessionResumeDecision::Proceed => {}
-            SessionResumeDecision::Refuse => return Err(ClosedBy::Server),
-            SessionResumeDecision::AwaitLogin(response) => {
+            ResumeIdentityDecision::Proceed => {}
+            ResumeIdentityDecision::Refuse => return Err(ClosedBy::Server),
+            ResumeIdentityDecision::AwaitLogin(response) => {
                 self.deferred = Some(request);
                 return self.send_response(&response, since_ms).await;
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_recipes::two_phase::{
     TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseTxn, TwoPhaseTxnHandle, TwoPhaseVote,
-    UnfinishedTxn, VoteOutcome,
+    UnfinishedTwoPhaseTxn, VoteOutcome,
 };
 
 use super::prelude::*;
@@ -45,7 +45,8 @@ impl RecipeScenario for TwoPhaseScenario {
             return coordinate(actor, actor.maybe_cancel(80, request.begin()).await?).await;
         }
         let list = actor.cancel_within(200, unfinished(actor)).await?;
-        let Some(UnfinishedTxn { id, participants, .. }) = list.get(actor.random_below(list.len().max(1))) else {
+        let Some(UnfinishedTwoPhaseTxn { id, participants, .. }) = list.get(actor.random_below(list.len().max(1)))
+        else {
             return Ok(());
         };
         if actor.one_in(3) {
@@ -159,9 +160,9 @@ fn record_decision(actor: &RecipeActor, id: &str, decision: &TwoPhaseDecision) {
     actor.journal.record_fact(DECIDED, format!("{id} {decision}"));
 }
 
-async fn unfinished(actor: &RecipeActor) -> ScenarioResult<Vec<UnfinishedTxn>> {
+async fn unfinished(actor: &RecipeActor) -> ScenarioResult<Vec<UnfinishedTwoPhaseTxn>> {
     let list = transactions(actor).unfinished().await?;
-    for UnfinishedTxn { id, decision, .. } in &list {
+    for UnfinishedTwoPhaseTxn { id, decision, .. } in &list {
         if let Some(decision) = decision {
             record_decision(actor, id, decision);
         }
@@ -190,7 +191,7 @@ async fn decide(actor: &RecipeActor, id: &str) -> ScenarioResult {
 }
 
 /// Votes and acknowledges as every participant of the transaction.
-async fn act_as_participants(actor: &RecipeActor, transaction: &UnfinishedTxn) -> ScenarioResult {
+async fn act_as_participants(actor: &RecipeActor, transaction: &UnfinishedTwoPhaseTxn) -> ScenarioResult {
     let participants = transaction.participants.iter().map(|name| async move {
         let participant = open_participant(actor, &transaction.id, name).await?;
         vote(actor, &participant).await?;

@@ -18,9 +18,9 @@ use super::options::ServiceBug;
 
 /// Collects a replica's messages until the simulator passes them to the connections.
 #[derive(Clone, Default)]
-pub struct MessageSink(Arc<Mutex<Vec<(ConnId, ReplicaMessage)>>>);
+pub struct SimReplicaOutbox(Arc<Mutex<Vec<(ConnId, ReplicaMessage)>>>);
 
-impl MessageSink {
+impl SimReplicaOutbox {
     /// Takes all collected messages, oldest first.
     pub fn take(&self) -> Vec<(ConnId, ReplicaMessage)> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
@@ -31,7 +31,7 @@ impl MessageSink {
     }
 }
 
-impl ClientEventSink for MessageSink {
+impl ClientEventSink for SimReplicaOutbox {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         for conn in connections {
             self.push(*conn, ReplicaMessage::Event(frame.clone()));

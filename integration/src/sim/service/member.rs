@@ -11,7 +11,7 @@ use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::ServiceSimulationState;
 use super::file_damage::FileDamage;
-use super::host::{MessageSink, SimConnection};
+use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServiceBug, ServiceOptions};
 use super::storage::{CrashOutcome, RealStorage};
 use super::txns::{TreeImage, last_config, last_zxid_of, replay_log};
@@ -51,7 +51,7 @@ pub struct ReplicaProcess {
     /// The tree, sessions and watches, which the replica shares with the connections.
     pub shared: Arc<SharedReplicaState>,
     /// The replica's messages for its client connections.
-    pub sink: MessageSink,
+    pub sink: SimReplicaOutbox,
     /// All transactions of the member, including the ones that are not durable yet.
     pub log: Vec<EncodedTxn>,
     /// Length of the prefix of `log` that the oracle has checked.
@@ -130,7 +130,7 @@ impl ServiceMember {
             recovered.log.assume_committed(self.disk.recorded_committed());
         }
         self.machine.started_ms = now_ms;
-        let sink = MessageSink::default();
+        let sink = SimReplicaOutbox::default();
         self.config.next_ensemble = last_config(&log);
         let shared = Arc::new(SharedReplicaState::new(tree, sessions, Box::new(sink.clone())));
         // Some restarts have no secret, which makes the ensemble use ZooKeeper's session passwords. This tests

@@ -12,8 +12,8 @@ use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, EpochFile, Error, LocalHistory, MemDisk, RecoverOptions, RecoveredData, StartedStorage,
-    StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
+    self, Disk, DurableStore, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoverOptions, RecoveredData,
+    StartedStorage, StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
@@ -110,19 +110,21 @@ impl RealStorage {
     fn try_start(&mut self, window: usize) -> TestResult<(RecoveredData, zab::RecoveredZabState)> {
         let (disk, dir) = (self.disk(), Path::new(DIR));
         let StartedStorage { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
-        if data.report.snapshot.is_none() && !matches!(history, LocalHistory::Lost { .. }) {
+        if data.report.snapshot.is_none() && !matches!(history, LocalHistoryIntegrity::Lost { .. }) {
             // Write an initial snapshot, because recovery refuses a log without one.
             let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotOptions::default());
             snapshot::write(disk.as_ref(), dir, cursor, &data.sessions, &options, |visit| visit(&data.tree))?;
         }
         let epochs = match (history, self.planted_bug) {
-            (LocalHistory::Intact { accepted, current }, _)
-            | (LocalHistory::Lost { accepted, current, .. }, Some(ServiceBug::DamagedMemberVotes)) => {
+            (LocalHistoryIntegrity::Intact { accepted, current }, _)
+            | (LocalHistoryIntegrity::Lost { accepted, current, .. }, Some(ServiceBug::DamagedMemberVotes)) => {
                 Epochs::new(accepted, current)?
             }
-            (LocalHistory::Lost { accepted, current, .. }, _) => Epochs::new(accepted, current)?.with_history_lost(),
-            (LocalHistory::Unconfirmed, Some(ServiceBug::EmptyMemberTrusted)) => Epochs::default(),
-            (LocalHistory::Unconfirmed, _) => Epochs::unconfirmed(),
+            (LocalHistoryIntegrity::Lost { accepted, current, .. }, _) => {
+                Epochs::new(accepted, current)?.with_history_lost()
+            }
+            (LocalHistoryIntegrity::Unconfirmed, Some(ServiceBug::EmptyMemberTrusted)) => Epochs::default(),
+            (LocalHistoryIntegrity::Unconfirmed, _) => Epochs::unconfirmed(),
         };
         let (last, limit) = (data.last_zxid, self.options.store.recover.max_entry_bytes);
         let recent = storage::recent_entries(&disk, dir, self.log_dir, last, window, usize::MAX, limit)?;
@@ -260,8 +262,8 @@ impl RealStorage {
             [EpochFile::accepted(dir), EpochFile::current(dir)].map(|file| file.read(disk.as_ref()).ok().flatten());
         let started = storage::start(&disk, dir, self.log_dir, &self.options)?;
         Ok(match started.history {
-            LocalHistory::Lost { reason, .. } => CrashOutcome::Lost(reason),
-            LocalHistory::Unconfirmed if damage == Some(FileDamage::EmptyDataDirectory) => CrashOutcome::Wiped,
+            LocalHistoryIntegrity::Lost { reason, .. } => CrashOutcome::Lost(reason),
+            LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamage::EmptyDataDirectory) => CrashOutcome::Wiped,
             _ => CrashOutcome::Recovered(RecoveredPosition { accepted, current, last: started.data.last_zxid }),
         })
     }

@@ -27,7 +27,7 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The next step for a connect request.
-pub(crate) enum SessionResumeDecision {
+pub(crate) enum ResumeIdentityDecision {
     /// Pass the request to the replica.
     Proceed,
     /// Send this provisional response, then call [`ClientConnection::establish`] with the request.
@@ -85,11 +85,15 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
 
 /// Decides how to handle the connect request of a client that has the identities `ids` so far. May clear or replace the
 /// password in `request`.
-pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest, ids: &[Id]) -> SessionResumeDecision {
+pub(crate) fn check_resume(
+    context: &ServerContext,
+    request: &mut ConnectRequest,
+    ids: &[Id],
+) -> ResumeIdentityDecision {
     let (session, config) = (request.session_id, &context.config);
     // The replica rejects a wrong password or an ended session, without any effect.
     if session == 0 || !context.shared.has_session(session) {
-        return SessionResumeDecision::Proceed;
+        return ResumeIdentityDecision::Proceed;
     }
     if !context.shared.accepts_password(request) {
         // If a ZooKeeper server joins before the replica checks the password, ZooKeeper's guessable password becomes
@@ -97,17 +101,17 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
         if config.bind_session_identity && SessionIdentity::recorded(&context.shared, session).is_some() {
             request.password = None;
         }
-        return SessionResumeDecision::Proceed;
+        return ResumeIdentityDecision::Proceed;
     }
     match match_identity(context, session, ids) {
-        SessionIdentityMatch::Proved => SessionResumeDecision::Proceed,
+        SessionIdentityMatch::Proved => ResumeIdentityDecision::Proceed,
         SessionIdentityMatch::Different => {
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
                 "refusing to resume session: the client did not present the certificate that owns it"
             );
-            SessionResumeDecision::Refuse
+            ResumeIdentityDecision::Refuse
         }
         SessionIdentityMatch::Undecided => {
             let is_serving = match context.mode() {
@@ -116,7 +120,7 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
                 Some(_) => true,
             };
             if !is_serving || request.last_zxid_seen > context.shared.tree().last_zxid() {
-                return SessionResumeDecision::Refuse;
+                return ResumeIdentityDecision::Refuse;
             }
             let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
                 .map(|ms| i32::try_from(ms).unwrap_or(i32::MAX));
@@ -125,7 +129,7 @@ pub(crate) fn check_resume(context: &ServerContext, request: &mut ConnectRequest
             let response = accept_response(password, session, timeout_ms, request.read_only);
             // The client adopts this password. `ClientConnection::resume` checks that it is still the current one.
             request.password.clone_from(&response.password);
-            SessionResumeDecision::AwaitLogin(response)
+            ResumeIdentityDecision::AwaitLogin(response)
         }
     }
 }
