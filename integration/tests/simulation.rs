@@ -41,6 +41,7 @@ fn invariants_hold_while_the_leader_is_moved() -> TestResult {
 }
 
 #[test]
+#[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
     for (bug, name) in ConsensusBug::ALL {
         let first = RARE_BUGS.iter().find(|(rare, _)| *rare == bug).map_or(1, |(_, seed)| *seed);

@@ -32,6 +32,7 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
 }
 
 #[test]
+#[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
     for (bug, name) in RecipeSimBug::ALL {
         let fails = |seed: &u64| {
@@ -43,6 +44,7 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
+#[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn same_seed_gives_the_same_run() -> TestResult {
     // Skip the `Partition` recipe, whose runs are not deterministic: a member holds many items in one session, and
     // tokio wakes their tasks in a random order.

@@ -56,6 +56,7 @@ fn members_repair_storage_faults() -> TestResult {
 }
 
 #[test]
+#[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
     for (bug, name) in ServiceBug::ALL {
         let found = (1..=SEEDS_PER_BUG)
@@ -92,6 +93,7 @@ fn first_seed_that_violates(check: &str, bug: ServiceBug, options: impl Fn(u64) 
 
 /// Each rule by which members compare their tree digests has a planted bug, which must violate the expected invariant.
 #[test]
+#[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
     let options = |seed| ServiceOptions {
         corrupts_tree: true,
