@@ -106,6 +106,8 @@ impl Latch {
     }
 
     /// Waits until the count reaches zero. Returns a builder: set any options, then await it.
+    ///
+    /// The wait begins with a sync, so it needs a server that is part of a quorum, even if the count is zero.
     pub fn wait(&self) -> LatchWaitBuilder {
         LatchWaitBuilder { latch: self.clone(), timeout: None }
     }

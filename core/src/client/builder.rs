@@ -302,10 +302,7 @@ impl ClientBuilder {
     pub fn tls_from(self, properties: Option<&std::path::Path>) -> Result<Self, crate::security::tls::TlsError> {
         match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
             None => Ok(self),
-            #[cfg(feature = "tls")]
             Some(tls) => Ok(self.tls(tls)),
-            #[cfg(not(feature = "tls"))]
-            Some(_) => Err(crate::security::tls::TlsError::NotBuilt),
         }
     }
 

@@ -169,7 +169,8 @@ pub struct LearnerLag {
     pub is_observer: bool,
     /// Whether the learner has finished its initial sync. Until then, its lag is reported as 0.
     pub is_synced: bool,
-    /// The number of proposals that the learner has not acknowledged.
+    /// The number of proposals that a follower has not acknowledged, or of committed transactions not yet sent to an
+    /// observer. It is 0 until the learner is synced.
     pub lag_txns: u64,
     /// The age of the oldest transaction that is counted in `lag_txns`, in milliseconds.
     pub lag_ms: u64,

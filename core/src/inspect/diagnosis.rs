@@ -17,7 +17,7 @@ const MIN_POLL_RATE: f64 = 100.0;
 const MIN_HEAVY_RATE: f64 = 1000.0;
 /// Clients stand out if each sends this many times the requests of the next client.
 const OUTLIER_FACTOR: f64 = 4.0;
-/// The rate of watch events about one path from which they can count as a storm, per second.
+/// The minimum number of watch events per second about one path that can count as a storm.
 const MIN_STORM_RATE: f64 = 500.0;
 /// The number of watch events per write from which they can count as a storm.
 const MIN_STORM_FAN_OUT: f64 = 10.0;

@@ -133,8 +133,8 @@ impl BatchWriter {
     /// before it sends them again.
     ///
     /// # Errors
-    /// Fails if `client` has ended, or if `items` is empty and the request fails without naming an operation. In both
-    /// cases nothing was applied.
+    /// Fails if `client` has ended, or if `items` is empty and the request is rejected with a non-retryable error that
+    /// names no operation. In both cases nothing was applied.
     pub(super) async fn commit(
         &mut self,
         client: &Client,

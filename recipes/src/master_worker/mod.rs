@@ -53,7 +53,7 @@
 //!   of another worker's slots, rounded up.
 //! - After a second death, or before its last permitted attempt, a suspect is *isolated*: it runs alone on a worker.
 //!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
-//!   seconds, the task runs beside the tasks that remain there, as soon as that worker has a free slot.
+//!   seconds, the task runs beside the tasks that remain there, or moves on to another worker if no slot is free.
 //! - The death is a failure if the worker had only this task, or if the task has already shared four deaths.
 //!
 //! A poison task therefore kills at most `max_attempts + 2` workers, or `max_attempts + 4` if no worker becomes idle

@@ -52,7 +52,7 @@
 //!
 //! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
 //! was missing when the transaction read or deleted it. This needs the `CREATE` and `DELETE` permissions on its parent,
-//! and fires the parent's child watches.
+//! and room in any hard quota. It also fires the parent's child watches.
 //!
 //! # Limitations
 //!

@@ -134,6 +134,9 @@ async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, She
     Ok(code)
 }
 
+/// How long a script whose output pipe is closed waits for its next command or for the end of its input.
+const LOOKAHEAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Runs the commands on standard input, and returns the exit code of the last one that failed, or 0 if none did.
 ///
 /// As in `zkCli.sh`, a failed command does not stop the script. Without `--waitforconnection`, the remaining commands
@@ -164,7 +167,8 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
             Ok(ShellFlow::Continue) => {}
             Ok(ShellFlow::Quit) => break,
             Err(failure) if failure.is_broken_pipe() => {
-                if has_more_commands(&mut lines).await {
+                // A caller that keeps the input open may still send commands, so a timeout counts as skipping.
+                if tokio::time::timeout(LOOKAHEAD_TIMEOUT, has_more_commands(&mut lines)).await.unwrap_or(true) {
                     let failure = ShellError::refused("the output pipe is closed; skipping the rest of the script");
                     note!("{}", style.failure(&failure));
                     code = failure.exit_code();

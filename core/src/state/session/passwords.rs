@@ -24,7 +24,7 @@ pub const RELEASE_MARKER_SESSION: i64 = 0x7a6b_0000;
 /// no session.
 pub const PROTECT_MARKER_SESSION: i64 = 0x7a6b_0001;
 
-/// The schemes of the ACL table entries in a snapshot.
+/// The schemes of the pseudo-ACLs that store `SessionPasswords` in a snapshot's ACL table.
 const PROTECTING_SCHEME: &str = "protecting";
 const PROTECTED_SCHEME: &str = "protected";
 const RELEASED_SCHEME: &str = "released";

@@ -25,8 +25,8 @@ const WRITES_PER_SESSION: i32 = 5;
 /// Time to wait after the hang, so that any session expiry takes effect.
 const SETTLE_TIME: Duration = Duration::from_secs(12);
 
-/// Freezes the disk that holds all members' transaction logs, and reports the lost sessions and the longest gap between
-/// replies.
+/// Freezes the disk that holds all members' transaction logs. Reports how many clients lost their session or
+/// connection, and the longest gap between replies.
 pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
     let disk = FreezableDisk::new()?;
     let mut builder = target.builder()?;

@@ -113,7 +113,7 @@ pub enum ScriptArg {
     Paths(Option<Vec<Option<String>>>),
     /// The operations of a multi.
     Ops(Vec<ScriptOp>),
-    /// Raw bytes, without a length prefix.
+    /// Bytes that are appended to the request as they are, without a length prefix of their own.
     Raw(Vec<u8>),
 }
 

@@ -57,7 +57,9 @@ impl<'a> AssignmentPlan<'a> {
         let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(TaskCrashRisk::Isolated));
         if wanted > 0 {
             workers.sort_by_key(|(_, worker)| {
-                (!worker.assigned.is_empty(), worker.reserved_since.is_none(), worker.assigned.len())
+                // A worker that is still full after the timeout may be hung, so its reservation moves to another one.
+                let is_stuck = has_reservation_timed_out(worker, self.now) && !has_free_slot(worker);
+                (!worker.assigned.is_empty(), is_stuck, worker.reserved_since.is_none(), worker.assigned.len())
             });
         }
         let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
@@ -71,11 +73,10 @@ impl<'a> AssignmentPlan<'a> {
                 continue;
             };
             wanted -= 1;
-            let since = *worker.reserved_since.get_or_insert(self.now);
+            worker.reserved_since.get_or_insert(self.now);
             // On a full worker, the task would wait for a slot even after another worker has become idle.
-            let slots = worker.registration.as_ref().map_or(0, |(record, _)| record.slots);
-            let has_timed_out = self.now.duration_since(since) >= RESERVATION_TIMEOUT;
-            let can_start = worker.assigned.is_empty() || (has_timed_out && worker.assigned.len() < slots);
+            let can_start =
+                worker.assigned.is_empty() || (has_reservation_timed_out(worker, self.now) && has_free_slot(worker));
             if can_start && self.planned.len() < self.limit {
                 self.assign(&name, task);
             }
@@ -146,6 +147,14 @@ impl<'a> AssignmentPlan<'a> {
         }
         self.planned.push((Arc::clone(name), task));
     }
+}
+
+fn has_reservation_timed_out(worker: &WorkerEntry, now: Instant) -> bool {
+    worker.reserved_since.is_some_and(|since| now.duration_since(since) >= RESERVATION_TIMEOUT)
+}
+
+fn has_free_slot(worker: &WorkerEntry) -> bool {
+    worker.registration.as_ref().is_some_and(|(record, _)| worker.assigned.len() < record.slots)
 }
 
 #[cfg(test)]
@@ -236,5 +245,16 @@ mod tests {
         fixture.now += RESERVATION_TIMEOUT;
         assert_eq!(fixture.submit(&[]), "");
         assert_eq!(fixture.finish("b", "1"), "b2");
+    }
+
+    #[test]
+    fn reservation_moves_away_from_a_worker_that_stays_full() {
+        let mut fixture = Fixture::new(&["slots=1", "slots=2"]);
+        assert_eq!(fixture.submit(&["k", "k", "k"]), "a0 b1 b2");
+        assert_eq!(fixture.submit(&["isolate=true k"]), "");
+        fixture.now += RESERVATION_TIMEOUT;
+        assert_eq!(fixture.submit(&["k"]), "");
+        assert_eq!(fixture.finish("b", "1"), "", "a reserved worker must not be refilled");
+        assert_eq!(fixture.finish("b", "2"), "b3");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -106,6 +106,9 @@ impl ExportFile {
     fn replacing(name: &str) -> io::Result<Self> {
         let target = Path::new(name).canonicalize()?;
         let (file, temporary) = NamedTempFile::new_in(target.parent().unwrap_or(Path::new("/")))?.into_parts();
+        // Keep the owner, because no other user can read the new file. This succeeds only for root or for the owner.
+        let previous = target.metadata()?;
+        let _ = fchown(&file, Some(previous.uid()), Some(previous.gid()));
         Ok(ExportFile { writer: BufWriter::new(file), replacement: Some((temporary, target)) })
     }
 

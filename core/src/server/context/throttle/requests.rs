@@ -126,7 +126,7 @@ impl WritePermitWaiter {
     /// retry. A write larger than the whole budget waits until no other write is in flight.
     pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
         let bytes = u32::try_from(bytes.min(self.share)).unwrap_or(u32::MAX).max(1);
-        let was_waiting = self.waiting.replace(bytes).is_some();
+        let was_waiting = self.waiting.replace(bytes).is_some() || self.ready_bytes.is_some();
         if let Some((request_permits, _)) = &self.request_permits
             && self.ready.is_none()
         {

@@ -24,7 +24,9 @@ pub(crate) use operation::{ActivitySamplingClass, TrackedOperation, TrackedPath}
 pub(crate) use values::bucket_of;
 pub(crate) use values::{AtomicCounter, AtomicSummary, BusyTimer, Histogram, SummaryValues, nth_sample};
 
-/// Counters and measurements since startup or the last `srst`. Times are in milliseconds unless named otherwise.
+/// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
+///
+/// Times are in milliseconds unless named otherwise.
 #[derive(Debug, Default)]
 pub(crate) struct ServerMetrics {
     /// Requests, connect requests and four-letter words received.

@@ -191,7 +191,7 @@ fn owner(entry: &RecipeEntry) -> Option<i64> {
     Some(entry.stat.ephemeral_owner).filter(|session| *session != 0)
 }
 
-/// Renders a label for an entry: its data, or its session id if it has no data.
+/// Renders a label for an entry: its data, or its owner's session id if it is ephemeral and has no data.
 fn entry_label(entry: &RecipeEntry) -> Markup {
     owner(entry).filter(|_| entry.data.is_empty()).map_or_else(|| preview(&entry.data), session_link)
 }
