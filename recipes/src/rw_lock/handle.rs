@@ -104,8 +104,8 @@ impl RwLockHandle {
     }
 
     /// Asks the current writer, or all current readers, to release the lock. Returns the holders that were asked, which
-    /// is an empty list if the lock is free. Fails with `Error::ForeignNames` if the contenders do not use this handle's
-    /// [naming scheme](Self::naming).
+    /// is an empty list if the lock is free. Fails with `Error::ForeignNames` if the contenders do not use this
+    /// handle's [naming scheme](Self::naming).
     ///
     /// A holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
     /// ignore it unless it set [`RwLockBuilder::revoke_after`]. The request overwrites the holder's payload. It does
