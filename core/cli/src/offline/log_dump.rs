@@ -77,9 +77,10 @@ fn skip(tool: &OfflineToolContext<'_>, reader: &mut LogReader, error: &Error) ->
         return Ok(());
     }
     let (from, path) = (reader.offset(), source::name(reader.path()));
-    match reader.skip_corruption()? {
-        Some(to) => note!("  skipped {} bytes of {path}, to byte {to}", to - from),
-        None => note!("  no further valid records in {path}"),
+    if let Some(to) = reader.skip_corruption()? {
+        note!("  skipped {} bytes of {path}, to byte {to}", to - from);
+    } else {
+        note!("  no further valid records in {path}");
     }
     Ok(())
 }

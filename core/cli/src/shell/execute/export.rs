@@ -196,9 +196,9 @@ mod tests {
     /// Regression test: `export -f` kept the mode of the file that it overwrote.
     #[test]
     fn overwritten_export_file_is_readable_by_its_owner_only() {
-        let mut old = tempfile::NamedTempFile::new().unwrap();
+        let mut old = NamedTempFile::new().unwrap();
         old.write_all(b"old").unwrap();
-        old.as_file().set_permissions(std::fs::Permissions::from_mode(0o644)).unwrap();
+        old.as_file().set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
         create(old.path().to_str().unwrap(), true).unwrap().finish().unwrap();
         let metadata = old.path().metadata().unwrap();
         assert_eq!((metadata.permissions().mode() & 0o777, metadata.len()), (0o600, 0));
