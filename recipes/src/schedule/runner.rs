@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     /// Like [`Schedule::run`], but starts no more ticks once `shutdown` resolves. It then waits for the active runs,
-    /// records them, and hands over to the next runner.
+    /// records them, and hands over to the next runner. A tick whose start is being written at that moment still runs.
     pub async fn run_until<F, W>(
         &self,
         shutdown: impl Future<Output = ()> + Send + 'static,
