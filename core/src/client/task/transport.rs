@@ -327,7 +327,14 @@ impl SessionDriver {
             IoEvent::Read(0) => {
                 self.on_connection_lost(now, &io::Error::new(io::ErrorKind::UnexpectedEof, "closed by the server"));
             }
-            IoEvent::Read(_) => self.session.on_data(now, &mut self.input),
+            IoEvent::Read(_) => {
+                self.session.on_data(now, &mut self.input);
+                // The timer is not polled while the stream stays readable, but pings must still be sent. This comes
+                // after `on_data`, which restarts the read timeout.
+                if self.session.poll_timeout().is_some_and(|timeout| timeout <= now) {
+                    self.session.handle_timeout(now);
+                }
+            }
             IoEvent::Failed(error) => self.on_connection_lost(now, &error),
         }
     }
