@@ -3,7 +3,6 @@
 //! The size includes pending proposals. Only a write that increases the size is refused, so that clients can always
 //! open sessions, delete znodes and shrink their data. The record of a session's identity is exempt too.
 
-use super::extension_writes::{OpResultMapping, requested_txns};
 use super::validate::failed_multi;
 use super::{Replica, Timestamp};
 use crate::wire::ErrorCode;
@@ -20,21 +19,22 @@ impl Replica {
 
     /// Returns `txn`, which has just been staged, or rolls it back and returns its rejection if it grows the data
     /// beyond the limit. `size_before` is the data size before `txn`. A multi is judged by its net effect.
-    /// `steps` is set if the request uses an extension.
+    /// `op_sizes` holds the data size after each of its operations.
     pub(super) fn enforce_data_limit(
         &mut self,
         now: Timestamp,
         size_before: Option<u64>,
         txn: Txn,
-        steps: Option<&[OpResultMapping]>,
+        op_sizes: &[u64],
     ) -> Txn {
         let (Some(limit_bytes), Some(before), Some(after)) =
             (self.config.max_data_bytes, size_before, self.limited_data_size())
         else {
             return txn;
         };
+        let allowed = limit_bytes.max(before);
         // A reconfiguration is exempt, because replacing a member may be the way to get more space.
-        if after <= limit_bytes.max(before) || matches!(txn, Txn::Reconfig { .. }) {
+        if after <= allowed || matches!(txn, Txn::Reconfig { .. }) {
             return txn;
         }
         self.leading.pending.roll_back();
@@ -47,13 +47,11 @@ impl Replica {
                 "data size limit reached; refusing writes that add data. Delete znodes or raise dataSizeLimitInKb"
             );
         }
-        let Txn::Multi(ops) = txn else { return Txn::Error { err: ErrorCode::QuotaExceeded.code() } };
-        // The rejection has one error code per requested operation, but a recursive delete can have many transactions.
-        let ops: Vec<&Txn> = match steps {
-            Some(steps) => requested_txns(steps, &ops),
-            None => ops.iter().collect(),
-        };
-        let last_write = ops.iter().rposition(|op| !matches!(op, Txn::Delete { .. } | Txn::Check { .. }));
-        failed_multi(ops.len(), last_write.unwrap_or(0), ErrorCode::QuotaExceeded)
+        if !matches!(txn, Txn::Multi(_)) {
+            return Txn::Error { err: ErrorCode::QuotaExceeded.code() };
+        }
+        // Report the operation from which the size stays too large. An excess that a later operation undoes is allowed.
+        let failed_index = op_sizes.iter().rposition(|size| *size <= allowed).map_or(0, |index| index + 1);
+        failed_multi(op_sizes.len(), failed_index, ErrorCode::QuotaExceeded)
     }
 }

@@ -180,12 +180,6 @@ pub(super) fn results(
     steps.iter().map_while(result).collect()
 }
 
-/// Returns one transaction for each requested operation: `txns` without the deletes of descendants.
-pub(super) fn requested_txns<'a>(steps: &[OpResultMapping], txns: &'a [Txn]) -> Vec<&'a Txn> {
-    let mut txns = txns.iter();
-    steps.iter().map_while(|step| txns.find(|txn| !is_descendant_delete(step, txn))).collect()
-}
-
 fn is_descendant_delete(step: &OpResultMapping, txn: &Txn) -> bool {
     matches!((step, txn), (OpResultMapping::RemoveRecursive(root), Txn::Delete { path }) if *path != root.path)
 }

@@ -210,13 +210,13 @@ impl Replica {
         now: Timestamp,
         request: &ReplicaRequest,
     ) -> (Txn, Option<Box<[OpResultMapping]>>) {
-        let mut steps = None;
+        let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
         // Sessions can be opened at the data size limit. Without its record, a session is not bound to its identity.
         let size_before = if creates_identity_record(request) { None } else { self.limited_data_size() };
         let prepared = self
-            .try_prepare(now, request, &mut steps)
-            .map(|txn| self.enforce_data_limit(now, size_before, txn, steps.as_deref()));
+            .try_prepare(now, request, &mut steps, &mut op_sizes)
+            .map(|txn| self.enforce_data_limit(now, size_before, txn, &op_sizes));
         let txn = prepared.unwrap_or_else(|code| {
             self.leading.pending.roll_back();
             Txn::Error { err: code.code() }
@@ -230,6 +230,7 @@ impl Replica {
         now: Timestamp,
         request: &ReplicaRequest,
         steps: &mut Option<Box<[OpResultMapping]>>,
+        op_sizes: &mut Vec<u64>,
     ) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
@@ -266,7 +267,7 @@ impl Replica {
             WriteRequest::Multi(multi) => {
                 *steps = reply_steps(&multi);
                 let budget = validator.walk_budget;
-                let prepared = validator.multi(multi);
+                let prepared = validator.multi(multi, op_sizes);
                 // A failed `removeRecursive` leaves a tiny transaction, so its walk is counted separately.
                 self.work.add(((budget - validator.walk_budget) / DELETE_OVERHEAD_BYTES) as u64);
                 prepared

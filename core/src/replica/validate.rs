@@ -204,9 +204,11 @@ impl WriteValidator<'_> {
     /// Validates a multi. Each operation sees the effects of the earlier ones. If one fails, all are rolled back and
     /// the transaction holds an error code for each operation.
     ///
+    /// If the data size is limited, appends the data size in bytes after each operation to `op_sizes`.
+    ///
     /// # Errors
     /// `MARSHALLINGERROR` if the multi contains a read, or if validation reaches a TTL create that has no TTL field.
-    pub(super) fn multi(&mut self, request: MultiRequest) -> Result<Txn, ErrorCode> {
+    pub(super) fn multi(&mut self, request: MultiRequest, op_sizes: &mut Vec<u64>) -> Result<Txn, ErrorCode> {
         if request.ops.iter().any(MultiOp::is_read) {
             return Err(ErrorCode::MarshallingError);
         }
@@ -225,6 +227,9 @@ impl WriteValidator<'_> {
                     self.pending.roll_back();
                     return Ok(failed_multi(count, index, code));
                 }
+            }
+            if self.config.max_data_bytes.is_some() {
+                op_sizes.push(self.pending.data_size(self.tree));
             }
         }
         Ok(Txn::Multi(txns))

@@ -95,3 +95,23 @@ fn refused_multi_with_a_recursive_delete_reports_the_write() {
     assert_eq!(results, expected.map(|code| MultiResult::Error { err: code.code() }));
     assert!(member.shared.tree().node("/t/a").is_some());
 }
+
+/// Regression test: the error was reported for the last operation other than a delete or a check, even if that
+/// operation added no data.
+#[test]
+fn refused_multi_reports_the_operation_that_exceeded_the_limit() {
+    let (ok, refused, skipped) = (ErrorCode::Ok, ErrorCode::QuotaExceeded, ErrorCode::RuntimeInconsistency);
+    for (sizes, expected) in [
+        ([100, 99, 99], [refused, skipped, skipped]),
+        ([5, 100, 101], [ok, refused, skipped]),
+        // The second operation undoes the excess of the first.
+        ([100, 5, 100], [ok, ok, refused]),
+    ] {
+        let (mut member, session) = with_room(20);
+        member.call(session, OpCode::Create, &create("/a", 0));
+        let ops = sizes.into_iter().map(|bytes| MultiOp::SetData(set("/a", bytes))).collect();
+        let (_, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
+        let results = MultiResponse::from_bytes(&body).unwrap().results;
+        assert_eq!(results, expected.map(|code| MultiResult::Error { err: code.code() }), "{sizes:?}");
+    }
+}
