@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
-use super::snapshot::SnapshotReader;
+use super::snapshot::{Compression, SnapshotReader};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, LogIterator, SnapshotFile, move_aside};
 use crate::wire::Zxid;
@@ -60,20 +60,40 @@ impl ScrubTarget {
     /// # Errors
     /// Returns the first damage found.
     pub fn scrub(&self, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Box<FileDamage>> {
-        let Some(base) = self.scrub_snapshot(pacer)? else { return Ok(()) };
-        self.scrub_log(base, durable, pacer).map_err(|error| Box::new(FileDamage { snapshot: None, error }))
+        let Some(base) = self.scrub_snapshot(|mut all| all.pop(), pacer)? else { return Ok(()) };
+        self.scrub_log(base.zxid, durable, pacer).map_err(|error| Box::new(FileDamage { snapshot: None, error }))
     }
 
-    /// Verifies the checksums of the newest snapshot. Returns its zxid, or `None` if `pacer` ended the scrub.
+    /// Verifies the checksums of the newest snapshot, which a repair has just written with `compression`. Returns the
+    /// file, or `None` if `pacer` ended the scrub.
+    ///
+    /// If the compression setting has changed, the damaged snapshot may have the same zxid under another file name. The
+    /// file with `compression` is then the one that is verified.
     ///
     /// # Errors
     /// Returns the damage if the snapshot is missing or cannot be read.
-    pub fn scrub_snapshot(&self, pacer: &mut impl ScrubPacer) -> Result<Option<Zxid>, Box<FileDamage>> {
+    pub fn scrub_replacement(
+        &self,
+        compression: Option<Compression>,
+        pacer: &mut impl ScrubPacer,
+    ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
+        self.scrub_snapshot(
+            |all| all.into_iter().max_by_key(|file| (file.zxid, file.compression == compression)),
+            pacer,
+        )
+    }
+
+    /// Verifies the snapshot that `select` picks from all snapshots, which it gets in ascending zxid order.
+    fn scrub_snapshot(
+        &self,
+        select: impl FnOnce(Vec<SnapshotFile>) -> Option<SnapshotFile>,
+        pacer: &mut impl ScrubPacer,
+    ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
         let none = || Error::NoSnapshot { log_dir: self.log_dir.clone(), snap_dir: self.snap_dir.clone() };
-        let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|mut all| all.pop().ok_or_else(none));
+        let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|all| select(all).ok_or_else(none));
         let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, error }))?;
         pacer.before_file(&file.path);
-        let mut read = || -> Result<Option<Zxid>, Error> {
+        let mut read = || -> Result<Option<SnapshotFile>, Error> {
             let (mut reader, mut offset) = (SnapshotReader::open(self.disk.as_ref(), &file, self.max_entry_bytes)?, 0);
             while reader.next_item()?.is_some() {
                 if !pacer.after_read(reader.offset() - offset) {
@@ -81,7 +101,7 @@ impl ScrubTarget {
                 }
                 offset = reader.offset();
             }
-            Ok(Some(file.zxid))
+            Ok(Some(file.clone()))
         };
         read().map_err(|error| Box::new(FileDamage { snapshot: Some(file.clone()), error }))
     }
@@ -116,7 +136,7 @@ impl ScrubTarget {
     }
 
     /// Copies the readable part of a damaged snapshot into the subdirectory `name`, and returns that subdirectory. Call
-    /// this before a new snapshot with the same zxid overwrites the file. Moving the file instead could leave a crashed
+    /// this before a new snapshot with the same name overwrites the file. Moving the file instead could leave a crashed
     /// server without any snapshot.
     ///
     /// # Errors
@@ -139,17 +159,24 @@ impl ScrubTarget {
     /// Moves the files that `damage` has made useless into subdirectories called `name`. Returns the subdirectories
     /// that received files.
     ///
-    /// The log must have been rolled at `rolled`, and the newest snapshot, at `fresh`, must be verified and not older.
+    /// The log must have been rolled at `rolled`, and the newest snapshot, `fresh`, must be verified and not older.
     /// If the log is damaged, all earlier logs and snapshots are moved: recovery from one of these snapshots, or a DIFF
     /// sync from these logs, would have to cross the damage.
     ///
     /// # Errors
     /// Returns [`Error::Io`]. The remaining files still yield the full state.
-    pub fn retire(&self, damage: &FileDamage, rolled: Zxid, fresh: Zxid, name: &str) -> Result<Vec<PathBuf>, Error> {
+    pub fn retire(
+        &self,
+        damage: &FileDamage,
+        rolled: Zxid,
+        fresh: &SnapshotFile,
+        name: &str,
+    ) -> Result<Vec<PathBuf>, Error> {
         let disk = self.disk.as_ref();
         let (mut snapshots, mut logs) = (Vec::new(), Vec::new());
+        let is_superseded = |file: &SnapshotFile| file.zxid <= fresh.zxid && file.path != fresh.path;
         match &damage.snapshot {
-            Some(file) if file.zxid < fresh && exists(disk, &file.path)? => snapshots.push(file.path.clone()),
+            Some(file) if is_superseded(file) && exists(disk, &file.path)? => snapshots.push(file.path.clone()),
             Some(_) => {}
             None => {
                 let old = snapshot_files(disk, &self.snap_dir)?.into_iter().filter(|file| file.zxid < rolled);
@@ -264,7 +291,8 @@ mod tests {
         disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
         let damage = scrub(&files).unwrap();
         write_snapshot(&disk, DURABLE[1]);
-        assert_eq!(files.retire(&damage, DURABLE[1], DURABLE[1], "damaged").unwrap(), [Path::new("/d/damaged")]);
+        let fresh = files.scrub_replacement(None, &mut Budget(u64::MAX)).unwrap().unwrap();
+        assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());
         let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &RecoverOptions::default()).unwrap();

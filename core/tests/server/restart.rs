@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
 use menagerie_core::storage::{RealDisk, snapshot_files};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Zxid};
@@ -191,4 +192,32 @@ async fn log_rolls_over_at_its_size_limit() {
     let (server, client) = start(config(directory.path())).await;
     assert!(client.exists("/7").await.unwrap().is_some());
     server.stop().await;
+}
+
+/// Regression test: an idle server's new snapshot has the zxid of the damaged one, but here another file name. The
+/// repair verified the damaged file instead of the new one, so it failed until the next write.
+#[tokio::test]
+async fn idle_server_repairs_a_compressed_snapshot_after_compression_is_turned_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let compressing = ServerConfig { snapshot_compression: Some(Compression::Gzip), ..config(directory.path()) };
+    Server::start(compressing).await.unwrap().stop().await;
+    let version = directory.path().join("version-2");
+    let damaged = version.join("snapshot.0.gz");
+    assert!(damaged.exists());
+
+    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config(directory.path()) };
+    let server = Server::start(scrubbing).await.unwrap();
+    // Replace the file atomically, so that the repair cannot start in the middle of the write.
+    let garbage = directory.path().join("garbage");
+    std::fs::write(&garbage, "not a snapshot").unwrap();
+    std::fs::rename(&garbage, &damaged).unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while damaged.exists() {
+        assert!(Instant::now() < deadline, "the damaged snapshot was not moved aside");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    server.stop().await;
+    assert_eq!(std::fs::read(version.join("damaged.0/snapshot.0.gz")).unwrap(), b"not a snapshot");
+    assert!(version.join("snapshot.0").exists());
+    Server::start(config(directory.path())).await.unwrap().stop().await;
 }

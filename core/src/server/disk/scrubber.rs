@@ -19,6 +19,7 @@ use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
+use crate::storage::snapshot::Compression;
 use crate::storage::{self, FileDamage, ScrubPacer, ScrubTarget};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
@@ -45,6 +46,8 @@ pub(crate) struct ScrubberContext {
 pub(crate) struct Scrubber {
     server: ScrubberContext,
     files: ScrubTarget,
+    /// The compression of new snapshots, which determines the suffix of their file names.
+    compression: Option<Compression>,
     interval: Duration,
     bytes_per_second: f64,
 }
@@ -66,7 +69,8 @@ impl Scrubber {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let files = ScrubTarget { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
-        Some(Scrubber { server, files, interval: config.scrub_interval?, bytes_per_second })
+        let compression = config.snapshot_compression;
+        Some(Scrubber { server, files, compression, interval: config.scrub_interval?, bytes_per_second })
     }
 
     /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files.
@@ -123,14 +127,18 @@ impl Scrubber {
         self.wait_until(|| self.server.shared.tree().last_zxid() >= rolled && !snapshotter.is_busy())?;
         let name = format!("damaged.{:x}", rolled.0);
         let mut directories = Vec::new();
-        if let Some(file) = damage.snapshot.as_ref().filter(|file| file.zxid >= rolled) {
+        // With the same zxid and compression, the new snapshot overwrites the damaged one.
+        if let Some(file) = &damage.snapshot
+            && file.zxid >= rolled
+            && file.compression == self.compression
+        {
             directories.push(self.files.copy_aside(file, &name)?);
         }
         self.checkpoint(true)?;
         self.wait_until(|| !snapshotter.is_busy())?;
-        let fresh = self.files.scrub_snapshot(&mut self.pacer()).map_err(|damage| damage.error)?;
-        let fresh = fresh.filter(|fresh| *fresh >= rolled).ok_or(RepairError::NoSnapshot)?;
-        let retired = snapshotter.if_files_unchanged(version, || self.files.retire(damage, rolled, fresh, &name));
+        let fresh = self.files.scrub_replacement(self.compression, &mut self.pacer()).map_err(|damage| damage.error)?;
+        let fresh = fresh.filter(|fresh| fresh.zxid >= rolled).ok_or(RepairError::NoSnapshot)?;
+        let retired = snapshotter.if_files_unchanged(version, || self.files.retire(damage, rolled, &fresh, &name));
         directories.extend(retired.ok_or(RepairError::Interrupted)??);
         Ok(directories)
     }
