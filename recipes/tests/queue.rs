@@ -261,6 +261,19 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a bounded put advanced the version of the items directory by writing empty data. In the default
+/// layout, that directory is the queue's own znode, so the put erased any data that the application had stored there.
+#[tokio::test]
+async fn bounded_put_keeps_the_data_of_the_items_directory() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    service.create_znode(&path).await?;
+    client.set_data(&path, "owner: billing", Version::Any).await?;
+    put(&queue(&client, &path, QueueLayout::default()).bounded(2, true), &["a", "b"]).await?;
+    assert_eq!(client.get_data(&path).await?.0, "owner: billing");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bounded_queue_rejects_or_blocks_concurrent_producers() -> TestResult {
     const LIMIT: usize = 3;

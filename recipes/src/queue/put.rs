@@ -147,22 +147,23 @@ impl PreparedPut {
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(client, &directory);
         let mut once = ExactlyOnceWrite::new(client, &config.receipts());
-        let mut tail = None;
+        let mut tail: Option<SequentialSeriesTail> = None;
         loop {
-            let version = match config.limit {
+            let seen = match config.limit {
                 Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
-            if version
-                .is_some_and(|version| tail.as_ref().is_some_and(|tail: &SequentialSeriesTail| tail.version != version))
+            if let (Some((_, version)), Some(SequentialSeriesTail { version: tail_version, .. })) = (&seen, &tail)
+                && tail_version != version
             {
                 tail = series.tail().await?;
                 continue;
             }
             let put = once.commit(&description, |mut multi| {
-                if let (Some(version), None) = (version, &tail) {
+                if let (Some((data, version)), None) = (&seen, &tail) {
                     // Serialize bounded puts on the directory's version, so that they cannot jointly exceed the limit.
-                    multi = multi.set_data(&directory, "", Version::Is(version));
+                    // Write the data back unchanged, because it may belong to the application.
+                    multi = multi.set_data(&directory, data.clone(), Version::Is(*version));
                 }
                 series.append(multi, &name, items, tail.as_ref())
             });
@@ -185,10 +186,15 @@ impl PreparedPut {
     }
 }
 
-/// Waits until the queue has space for `additional` items, and returns the directory's version at that point.
+/// Waits until the queue has space for `additional` items, and returns the directory's data and version at that point.
 ///
 /// Fails instead of waiting if the queue has `fail_when_full` set.
-async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize, limit: usize) -> Result<i32, Error> {
+async fn wait_for_space(
+    config: &QueueConfig,
+    client: &Client,
+    additional: usize,
+    limit: usize,
+) -> Result<(Bytes, i32), Error> {
     let directory = config.items();
     let mut names = ChildTracker::new(directory.clone());
     loop {
@@ -197,7 +203,7 @@ async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize
             until_answered(|| client.sync(&directory)).await?;
         }
         match until_answered(|| client.get_data(&directory)).await {
-            Ok((_, stat)) if stat.num_children as usize + additional <= limit => return Ok(stat.version),
+            Ok((data, stat)) if stat.num_children as usize + additional <= limit => return Ok((data, stat.version)),
             Ok(_) if config.fail_when_full => return Err(Error::Full { path: config.root.clone(), limit }),
             Ok(_) => tokio::time::timeout(RECHECK_INTERVAL, names.changed(client)).await.unwrap_or(Ok(()))?,
             Err(error) if error.is_no_node() => config.create_missing_dir(client, &directory, error).await?,
