@@ -217,6 +217,39 @@ async fn rw_lock_with_kazoo_names_can_be_revoked() -> TestResult {
     Ok(())
 }
 
+/// Regression test: `request_revoke` listed the contenders on a lagging member, and reported that there was no holder.
+#[tokio::test]
+async fn request_revoke_finds_holders_that_acquired_through_another_member() -> TestResult {
+    let service = TestService::ensemble(3).await?;
+    let ensemble = service.members().ok_or("no ensemble")?;
+    let leader = ensemble.leader().await;
+    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let fast = service.client_at(leader).await?;
+    let [lock_path, table_path, election_path] = ["lock", "table", "leader"].map(|name| service.path(name));
+    // Use one session for each request, so that the `sync` of one request cannot delay the listing of another.
+    let lock = Lock::at(&lock_path).on(&service.client_at(follower).await?);
+    let table = RwLock::at(&table_path).on(&service.client_at(follower).await?);
+    let election = Election::at(&election_path).on(&service.client_at(follower).await?);
+    service.lag(follower).await?;
+    let guard = Lock::acquire(&lock_path).on(&fast).await?;
+    let writer = RwLock::write(&table_path).on(&fast).await?;
+    let leadership = Election::campaign(&election_path, "a").on(&fast).await?;
+    let (asked_holder, asked_writers, asked_leader, ()) = tokio::join!(
+        soon("the lock's request returns", lock.request_revoke("")),
+        soon("the read-write lock's request returns", table.request_revoke("")),
+        soon("the election's request returns", election.request_revoke("")),
+        async {
+            // Give the lagging member time to answer a listing. The correct result does not depend on this delay.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            service.catch_up();
+        },
+    );
+    assert_eq!(asked_holder??.ok_or("no holder")?.path, guard.path());
+    assert_eq!(asked_writers??.first().ok_or("no writer")?.contender.path, writer.path());
+    assert_eq!(asked_leader??.ok_or("no leader")?.path, leadership.path());
+    Ok(())
+}
+
 /// Regression test: an upgrade or downgrade cancelled a grace period that was already running.
 #[tokio::test]
 async fn converting_a_lock_does_not_restart_the_grace_period() -> TestResult {

@@ -4,6 +4,7 @@ use menagerie_core::client::Client;
 
 use super::{ReadAccess, RwContender, RwLockBuilder, RwLockMode, RwNaming, WriteAccess};
 use crate::common::error::Error;
+use crate::common::retry::until_answered;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::revocation;
@@ -119,6 +120,8 @@ impl RwLockHandle {
     /// If the future is dropped, some holders may have received the request.
     pub async fn request_revoke(&self, reason: &str) -> Result<Vec<RwContender>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
+        // Sync first: a lagging server may not have seen the holder acquire through another server.
+        until_answered(|| client.sync(&self.path)).await?;
         loop {
             let mut holders = self.contenders().await?;
             let readers = holders.iter().take_while(|one| one.mode == RwLockMode::Read).count();

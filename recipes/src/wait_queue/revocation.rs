@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Version};
 
 use super::contenders::{ContenderInfo, list};
 use crate::common::error::Error;
-use crate::common::retry;
+use crate::common::retry::{self, until_answered};
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationFormat;
 use crate::reliable_write::protected::NamingScheme;
@@ -43,6 +43,8 @@ pub(crate) async fn request_first(
     format: RevocationFormat,
     reason: &str,
 ) -> Result<Option<ContenderInfo>, Error> {
+    // Sync first: a lagging server may not have seen the holder acquire through another server.
+    until_answered(|| client.sync(directory)).await?;
     while let Some(holder) = list(client, directory, naming).await?.into_iter().next() {
         if request(client, &holder, format, reason).await? {
             return Ok(Some(holder));
