@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_client,
-    start_with_proxy, wait_for_children,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lead_until_lost, soon, start_with_client,
+    start_with_proxy, wait_for_children, wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::{CandidateRole, ElectionProfile};
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::rw_lock::RwNaming;
@@ -309,6 +310,29 @@ async fn revoking_one_of_multiple_locks_releases_only_that_lock() -> TestResult 
 async fn next(contenders: &mut ContenderStream) -> TestResult<Vec<String>> {
     let queue = soon("the next contender list arrives", contenders.next()).await?.ok_or("stream ended")??;
     Ok(queue.iter().map(|one| String::from_utf8_lossy(&one.payload).into_owned()).collect())
+}
+
+/// Regression test: a holder that replaced its znode between the stream's listing and its read of that znode was left
+/// out of the list, so the stream reported a free lock.
+#[tokio::test]
+async fn contender_stream_includes_a_holder_that_is_replaced_during_the_read() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("lock"));
+    let acquire = Lock::acquire(&path).on(&other).durable("host-7").payload("holder");
+    let _replaced = acquire.clone().await?;
+    client.sync(&path).await?;
+    let mut contenders = Lock::at(&path).on(&client).watch_contenders().await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetData));
+    let reclaim = async {
+        wait_for_fault(&proxy).await?;
+        let guard = acquire.reclaim().await?.ok_or("nothing to reclaim")?;
+        proxy.heal();
+        TestResult::Ok(guard)
+    };
+    let (payloads, guard) = tokio::join!(next(&mut contenders), reclaim);
+    let _guard = guard?;
+    assert_eq!(payloads?, ["holder"]);
+    Ok(())
 }
 
 #[tokio::test]

@@ -66,12 +66,8 @@ pub(crate) async fn list(
         if missing.is_empty() {
             return Ok(found);
         }
-        // A missing contender has either left or replaced its znode, as a downgrade or a reclaim does. Start again only
-        // for a replacement, because contenders leave a busy queue all the time.
         names = children_or_empty(client, directory).await?;
-        let listed: BTreeSet<&String> = queue.iter().collect();
-        let mut added = names.iter().filter(|name| !listed.contains(name));
-        if !added.any(|new| missing.iter().any(|old| may_replace(naming, new, old))) {
+        if !has_replacement(naming, &queue, &missing, &names) {
             return Ok(found);
         }
     }
@@ -167,7 +163,8 @@ impl ContenderStreamState {
                 }
                 Err(error) => return Err(error.into()),
             };
-            let queue = self.read_changed(names).await?;
+            // A replacement also fires the watch of this listing, so the next iteration does not block.
+            let Some(queue) = self.read_changed(names).await? else { continue };
             if self.last.as_ref() != Some(&queue) {
                 self.last = Some(queue.clone());
                 return Ok(queue);
@@ -176,7 +173,9 @@ impl ContenderStreamState {
     }
 
     /// Returns the contenders among `names`. Reads only the ones that are new or have been written.
-    async fn read_changed(&mut self, names: Vec<String>) -> Result<Vec<ContenderInfo>, Error> {
+    ///
+    /// Returns `None` if a contender has replaced its znode since the listing, so that a new listing is needed.
+    async fn read_changed(&mut self, names: Vec<String>) -> Result<Option<Vec<ContenderInfo>>, Error> {
         let ContenderStreamState { client, directory, naming, known, .. } = self;
         let queue = sorted_contenders(client, naming.as_ref(), directory, names).await?;
         let paths: Vec<_> = queue.iter().map(|name| path::join(directory, name)).collect();
@@ -184,15 +183,21 @@ impl ContenderStreamState {
         // Send all reads before awaiting any, so that they share one round trip.
         let unknown = paths.iter().filter(|path| !known.contains_key(*path));
         let reads: Vec<_> = unknown.map(|path| (client.get_data_and_watch(path), path.clone())).collect();
+        let mut missing = Vec::new();
         for (read, path) in reads {
             match await_or_retry(read, || client.get_data_and_watch(&path)).await {
                 Ok((data, stat, watch)) => drop(known.insert(path.clone(), (decode(path, &data, &stat), watch))),
-                // The contender left after the listing.
-                Err(error) if error.is_no_node() => {}
+                Err(error) if error.is_no_node() => missing.push(path::name(&path).to_owned()),
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(paths.iter().filter_map(|path| Some(known.get(path)?.0.clone())).collect())
+        if !missing.is_empty() {
+            let current = children_or_empty(client, directory).await?;
+            if has_replacement(naming.as_ref(), &queue, &missing, &current) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(paths.iter().filter_map(|path| Some(known.get(path)?.0.clone())).collect()))
     }
 }
 
@@ -214,6 +219,16 @@ async fn read_contenders(
         }
     }
     Ok((found, missing))
+}
+
+/// Returns `true` if `names`, a later listing than `queue`, may contain a replacement for a contender in `missing`.
+///
+/// A missing contender has either left or replaced its znode, as a downgrade or a reclaim does. Callers start again
+/// only for a replacement, because contenders leave a busy queue all the time.
+fn has_replacement(naming: &dyn NamingScheme, queue: &[String], missing: &[String], names: &[String]) -> bool {
+    let listed: BTreeSet<&String> = queue.iter().collect();
+    let mut added = names.iter().filter(|name| !listed.contains(name));
+    added.any(|new| missing.iter().any(|old| may_replace(naming, new, old)))
 }
 
 /// Returns `true` if the znode named `new` may have taken the queue position of the znode named `old`.
