@@ -239,3 +239,18 @@ async fn existing_value_opens_without_create_permission() -> TestResult {
     assert!(matches!(&missing, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{missing:?}");
     Ok(())
 }
+
+/// Regression test: `set` recreated a deleted znode with the value, and then wrote the value again. If the second write
+/// failed, `set` returned an error although the value was visible.
+#[tokio::test]
+async fn set_recreates_a_deleted_znode_with_one_write() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("value");
+    let value = SharedValue::open(&path, 1).on(&client).await?;
+    client.delete(&path, Version::Any).await?;
+    value.set(&2).await?;
+    let (data, stat) = client.get_data(&path).await?;
+    assert_eq!(data, "2");
+    assert_eq!(stat.version, 0, "the znode must not be written after its creation");
+    Ok(())
+}

@@ -103,12 +103,23 @@ async fn commit_batch(
                 }
                 applied => applied?,
             },
-            (Some(_), None) => match register.create_if_missing(&first.initial).await {
+            // Create the znode with the initial value, not with `data`. A create has no receipt, so after a lost reply
+            // an update such as an increment would be applied twice.
+            (Some((_, data)), None) => match register.create_if_missing(&first.initial).await {
                 Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                     *batch = vec![*creator];
                     return Err(error.into());
                 }
-                created => created.map(|()| false)?,
+                Err(error) => return Err(error),
+                Ok(false) => false,
+                Ok(true) if data == first.initial => true,
+                Ok(true) => {
+                    // The create may have completed the first update, which must then not fail with the rest.
+                    if (first.apply)(&first.initial).as_ref() == Some(&first.initial) {
+                        callers.reply(*creator, Ok(first.initial.clone()));
+                    }
+                    false
+                }
             },
             (None, _) => {
                 // A lagging server may have returned a stale value. Sync and reread before reporting that value.

@@ -53,14 +53,17 @@ impl<'a> CasRegister<'a> {
     }
 
     /// Creates the znode with `data` unless it already exists. Idempotent.
-    pub(crate) async fn create_if_missing(&self, data: &Bytes) -> Result<(), Error> {
+    ///
+    /// Returns `true` if this call is known to have created the znode. After a lost reply, the result can be `false`
+    /// even though it did.
+    pub(crate) async fn create_if_missing(&self, data: &Bytes) -> Result<bool, Error> {
         loop {
             match until_answered(|| self.client.create(self.path, data.clone(), CreateMode::Persistent)).await {
-                Ok(_) => return Ok(()),
-                Err(error) if error.is_node_exists() => return Ok(()),
+                Ok(_) => return Ok(true),
+                Err(error) if error.is_node_exists() => return Ok(false),
                 // The server checks the CREATE permission before existence, so the znode may already exist.
                 Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                    return if self.read_latest().await?.is_some() { Ok(()) } else { Err(error.into()) };
+                    return if self.read_latest().await?.is_some() { Ok(false) } else { Err(error.into()) };
                 }
                 Err(error) if error.is_no_node() => {
                     parents::create_missing_parents(self.client, path::parent(self.path), self.parents, error).await?;
