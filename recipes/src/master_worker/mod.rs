@@ -54,6 +54,7 @@
 //! - After a second death, or before its last permitted attempt, a suspect is *isolated*: it runs alone on a worker.
 //!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
 //!   seconds, the task runs beside the tasks that remain there, or moves on to another worker if no slot is free.
+//!   Room for a [prefetched](Worker::prefetch) task does not count as a free slot.
 //! - The death is a failure if the worker had only this task, or if the task has already shared four deaths.
 //!
 //! A poison task therefore kills at most `max_attempts + 2` workers, or `max_attempts + 4` if no worker becomes idle
@@ -100,11 +101,13 @@
 //! status   [attempts=N] done WORKER OUTPUT          done worker1 [64,64]
 //!          [attempts=N] failed WORKER MESSAGE       attempts=3 failed worker1 no such file
 //!          cancelled
-//! worker   [slots=N] [kinds=A,B] [draining=true]    slots=2 kinds=resize,rotate
+//! worker   [slots=N] [prefetch=N] [kinds=A,B]       slots=2 kinds=resize,rotate
+//!          [draining=true]
 //! ```
 //!
-//! `attempts` defaults to 1. A worker defaults to one slot and any kind. Its `slots` include its prefetch, and are 0
-//! while it drains. A task with an unknown or invalid field fails permanently. The fields of a task are:
+//! `attempts` defaults to 1. A worker defaults to one slot, no prefetch and any kind. Its `slots` include its
+//! `prefetch`, and are 0 while it drains. A task with an unknown or invalid field fails permanently. The fields of a
+//! task are:
 //!
 //! | Field | Default | Meaning |
 //! | --- | --- | --- |

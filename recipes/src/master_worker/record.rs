@@ -181,6 +181,8 @@ impl StatusRecord {
 pub(super) struct WorkerRecord {
     /// The maximum number of tasks in the worker's inbox.
     pub(super) slots: usize,
+    /// How many of the `slots` hold tasks that wait for a running handler to finish.
+    pub(super) prefetch: usize,
     /// The task kinds that the worker can execute, or `None` for any kind.
     pub(super) kinds: Option<BTreeSet<String>>,
     /// Whether the worker is shutting down. Only operators read this field.
@@ -192,6 +194,7 @@ impl WorkerRecord {
         let kinds = self.kinds.as_ref().map(|kinds| kinds.iter().map(String::as_str).collect::<Vec<_>>().join(","));
         let mut line = FieldWriter::default();
         line.field("slots", Some(self.slots));
+        line.field("prefetch", unless(self.prefetch, 0));
         line.field("kinds", kinds);
         line.field("draining", unless(self.is_draining, false));
         line.0.pop();
@@ -199,10 +202,11 @@ impl WorkerRecord {
     }
 
     pub(super) fn decode(data: &Bytes) -> Self {
-        let mut record = WorkerRecord { slots: 1, kinds: None, is_draining: false };
+        let mut record = WorkerRecord { slots: 1, prefetch: 0, kinds: None, is_draining: false };
         for field in String::from_utf8_lossy(&mark::strip(data)).split_ascii_whitespace() {
             match field.split_once('=') {
                 Some(("slots", slots)) => record.slots = slots.parse().unwrap_or(record.slots),
+                Some(("prefetch", tasks)) => record.prefetch = tasks.parse().unwrap_or(record.prefetch),
                 Some(("kinds", kinds)) => record.kinds = Some(kinds.split(',').map(str::to_owned).collect()),
                 Some(("draining", value)) => record.is_draining = value == "true",
                 _ => {}
@@ -341,8 +345,9 @@ mod tests {
         let failed = StatusRecord::Failed { worker: "w1".into(), attempts: 3, message: "no such file".into() };
         assert_eq!(failed.encode(), "attempts=3 failed w1 no such file");
         assert_eq!(StatusRecord::decode(&failed.encode(), "/").unwrap(), failed);
-        let worker = WorkerRecord { slots: 0, kinds: Some(["a".into(), "b".into()].into()), is_draining: true };
-        assert_eq!(worker.encode(), "slots=0 kinds=a,b draining=true");
+        let worker =
+            WorkerRecord { slots: 3, prefetch: 2, kinds: Some(["a".into(), "b".into()].into()), is_draining: true };
+        assert_eq!(worker.encode(), "slots=3 prefetch=2 kinds=a,b draining=true");
         assert_eq!(WorkerRecord::decode(&worker.encode()), worker);
         assert_eq!(decode_progress(&encode_progress(0.25)), Some(0.25));
     }

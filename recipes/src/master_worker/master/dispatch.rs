@@ -153,8 +153,11 @@ fn has_reservation_timed_out(worker: &WorkerEntry, now: Instant) -> bool {
     worker.reserved_since.is_some_and(|since| now.duration_since(since) >= RESERVATION_TIMEOUT)
 }
 
+/// Returns `true` if the worker would start another task at once. Room for a prefetched task does not count.
 fn has_free_slot(worker: &WorkerEntry) -> bool {
-    worker.registration.as_ref().is_some_and(|(record, _)| worker.assigned.len() < record.slots)
+    let concurrency =
+        worker.registration.as_ref().map_or(0, |(record, _)| record.slots.saturating_sub(record.prefetch));
+    worker.assigned.len() < concurrency
 }
 
 #[cfg(test)]
@@ -240,6 +243,18 @@ mod tests {
     #[test]
     fn isolated_task_is_not_assigned_to_a_full_worker() {
         let mut fixture = Fixture::new(&["slots=1", "slots=1"]);
+        assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
+        assert_eq!(fixture.submit(&["isolate=true k"]), "");
+        fixture.now += RESERVATION_TIMEOUT;
+        assert_eq!(fixture.submit(&[]), "");
+        assert_eq!(fixture.finish("b", "1"), "b2");
+    }
+
+    /// Regression test: room for a prefetched task counted as a free slot. After the reservation timeout, an isolated
+    /// task was prefetched behind a hung handler, and waited there even when another worker became idle.
+    #[test]
+    fn isolated_task_is_not_prefetched_behind_a_hung_handler() {
+        let mut fixture = Fixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;

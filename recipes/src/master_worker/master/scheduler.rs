@@ -192,7 +192,7 @@ impl<'a> Scheduler<'a> {
             // The worker is alive and keeps its tasks, but its capacity is unknown.
             Err(error) => {
                 warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
-                Some((WorkerRecord { slots: 0, kinds: None, is_draining: false }, Stat::default()))
+                Some((WorkerRecord { slots: 0, prefetch: 0, kinds: None, is_draining: false }, Stat::default()))
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);

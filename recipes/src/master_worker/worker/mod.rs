@@ -327,7 +327,8 @@ impl Worker {
     }
 
     fn record(&self, slots: usize, is_draining: bool) -> WorkerRecord {
-        WorkerRecord { slots, kinds: Some(self.handlers.keys().cloned().collect()), is_draining }
+        let prefetch = self.prefetch.min(slots);
+        WorkerRecord { slots, prefetch, kinds: Some(self.handlers.keys().cloned().collect()), is_draining }
     }
 }
 
