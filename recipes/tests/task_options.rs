@@ -12,7 +12,7 @@ use crate::support::{
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::master_worker::{Master, TaskKind, TaskStatus, Worker, WorkerEvent};
@@ -558,5 +558,41 @@ async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
     for (_, output) in soon("the results arrive", results.collect::<Vec<_>>()).await? {
         assert_eq!(number(&output?), Ok(1_000_000));
     }
+    Ok(())
+}
+
+/// Regression test: after a reconnect, the master did not read the unassigned tasks that it already knew. It missed
+/// their cancellation, so the outcome never expired if the task was delayed or had no worker.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_cancelled_while_the_master_is_disconnected_expires() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let tasks = cluster.tasks().await?;
+    let waiting = tasks.submit_raw("echo", "").delay(Duration::MAX).result_ttl(SHORT).await?;
+    // The master reads the waiting task before it assigns a later one.
+    completed(&tasks.submit_raw("echo", "").await?).await?;
+    master.proxy.partition().await;
+    assert!(waiting.cancel().await?);
+    master.proxy.heal();
+    cluster.wait_for_children("tasks", 0).await?;
+    Ok(())
+}
+
+/// Regression test: if a task was deleted and its key was reused while the master was disconnected, the master took
+/// the new task for the old one, and applied the old delay to it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let tasks = cluster.tasks().await?;
+    let old = tasks.submit_raw("echo", "old").key("k").delay(Duration::MAX).await?;
+    // The master reads the old task before it assigns a later one.
+    completed(&tasks.submit_raw("echo", "").await?).await?;
+    master.proxy.partition().await;
+    let operator = cluster.service.client().await?;
+    operator.delete(&cluster.path(&format!("tasks/{}", old.name())), Version::Any).await?;
+    let new = tasks.submit_raw("echo", "new").key("k").await?;
+    master.proxy.heal();
+    assert_eq!(completed(&new).await?.output, "new");
     Ok(())
 }

@@ -151,8 +151,8 @@
 //! deletes the receipts of dead submitters after its [`result_ttl`](Master::result_ttl).
 //!
 //! The master follows `/tasks`, `/workers` and `/assign` with recursive watches, and needs permission to read them. It
-//! lists them after an election, missed events, a lost reply or the deletion of one of them. It then reads only the
-//! tasks that are assigned or new to it.
+//! lists them after an election, missed events, a lost reply or the deletion of one of them. It then reads the tasks
+//! that are assigned or new to it. It reads the other tasks again in batches, between its assignments.
 
 mod batch;
 mod event;

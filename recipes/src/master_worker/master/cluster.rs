@@ -34,6 +34,9 @@ pub(super) struct ClusterState {
     /// The times at which a task's delay ends or its result expires, each with the task's name.
     timers: BTreeSet<(Instant, Name)>,
     pub(super) stale_tasks: BTreeSet<Name>,
+    /// The known tasks that have not been read since the last listing, and may have changed without an event. Unlike
+    /// stale tasks, they can be assigned.
+    pub(super) unverified_tasks: BTreeSet<Name>,
     pub(super) stale_workers: BTreeSet<Name>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
@@ -115,6 +118,7 @@ impl ClusterState {
             ready: ReadyQueues::default(),
             timers: BTreeSet::new(),
             stale_tasks: BTreeSet::new(),
+            unverified_tasks: BTreeSet::new(),
             stale_workers: BTreeSet::new(),
             repairs: BTreeMap::new(),
             touched: BTreeSet::new(),
@@ -194,21 +198,31 @@ impl ClusterState {
         self.tasks.remove(task);
         self.risks.remove(task);
         self.stale_tasks.remove(task);
+        self.unverified_tasks.remove(task);
         if self.holders.contains_key(task) {
             self.touched.insert(Arc::clone(task));
         }
     }
 
-    /// Applies a listing of `/tasks`. A task that is already known is not read again: a change to it makes its
-    /// assignment fail, or makes its worker skip it.
+    /// Applies a listing of `/tasks`. A task that is already known becomes unverified: it may have been cancelled, or
+    /// replaced by a new task with the same key.
     pub(super) fn on_task_listing(&mut self, names: Vec<String>) {
         let names: BTreeSet<Name> = names.into_iter().map(Name::from).collect();
         let deleted: Vec<_> = self.tasks.keys().filter(|task| !names.contains(*task)).cloned().collect();
         for task in &deleted {
             self.remove_task(task);
         }
+        self.unverified_tasks = self.tasks.keys().cloned().collect();
         self.stale_tasks.extend(names.into_iter().filter(|task| !self.tasks.contains_key(task)));
         for task in std::mem::take(&mut self.repairs).into_keys() {
+            self.mark_stale(task);
+        }
+    }
+
+    /// Marks at most `limit` unverified tasks as stale.
+    pub(super) fn mark_unverified_stale(&mut self, limit: usize) {
+        for _ in 0..limit {
+            let Some(task) = self.unverified_tasks.pop_first() else { return };
             self.mark_stale(task);
         }
     }
@@ -217,6 +231,7 @@ impl ClusterState {
     pub(super) fn on_task_read(&mut self, task: &Name, read: Option<TaskRead>, now: Instant, server_ms: Option<u64>) {
         self.unschedule(task);
         self.risks.remove(task);
+        self.unverified_tasks.remove(task);
         let holders = self.holders.get(task).cloned().unwrap_or_default();
         let Some(TaskRead { data, stat, status }) = read else {
             self.tasks.remove(task);

@@ -102,6 +102,8 @@ impl<'a> Scheduler<'a> {
         while let Some(worker) = self.cluster.stale_workers.pop_first() {
             self.read_worker(&worker).await?;
         }
+        // One batch per step, so that a long backlog does not stop the assignments after every reconnect.
+        self.cluster.mark_unverified_stale(MAX_READ_ITEMS);
         self.read_tasks().await?;
         self.apply_events();
         if self.needs_listing {
@@ -111,7 +113,8 @@ impl<'a> Scheduler<'a> {
         if !changes.is_empty() {
             return self.write(changes).await;
         }
-        if self.cluster.stale_tasks.is_empty() && self.cluster.stale_workers.is_empty() {
+        let ClusterState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
+        if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
             self.wait().await;
         }
         Ok(None)
