@@ -265,3 +265,33 @@ async fn migration_fails_if_the_lock_check_is_refused() -> TestResult {
     assert!(other.exists(&service.path("shelf")).await?.is_none());
     Ok(())
 }
+
+/// Regression test: if the reply to a step was lost and then the lock, `apply` did not report that step.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn step_is_reported_after_its_reply_and_the_lock_are_lost() -> TestResult {
+    for is_finished_by_other in [false, true] {
+        let (service, other) = setup().await?;
+        let (client, proxy) = service.client_with_proxy().await?;
+        let migration = two_step_migration(&service, &client);
+        service.create_znode(&service.path("migrations")).await?;
+        service.create_znode(&service.path("migrations/shop")).await?;
+        proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+        let applying = tokio::spawn(async move { migration.apply().await });
+        wait_for_fault(&proxy).await?;
+        let records = service.path("migrations/shop");
+        wait_for_children(&service, &records, 1).await?;
+        let locks = service.path("migrations/shop-lock");
+        for holder in service.children(&locks).await? {
+            other.delete(&format!("{locks}/{holder}"), Version::Any).await?;
+        }
+        let mut expected = vec!["1-shelf"];
+        if is_finished_by_other {
+            assert_eq!(two_step_migration(&service, &other).apply().await?, ["2-till"]);
+        } else {
+            expected.push("2-till");
+        }
+        proxy.heal();
+        assert_eq!(soon("`apply` returns", applying).await???, expected);
+    }
+    Ok(())
+}

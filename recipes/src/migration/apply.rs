@@ -9,6 +9,7 @@ use super::records::{MigrationStepRecords, encode_record};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::HeldResource;
+use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
@@ -29,14 +30,16 @@ pub(super) struct MigrationRunner<'a> {
 impl MigrationRunner<'_> {
     /// Applies the pending steps and returns their names.
     pub(super) async fn run(&self, lock: &AcquireOptions) -> Result<Vec<String>, Error> {
-        let mut applied = Vec::new();
+        // After a lost reply and a lost lock, only the mark in a record shows that this call created it.
+        let own_mark = mark::new();
         loop {
             // Common case: all steps are already applied. Return without taking the lock or writing anything.
-            if self.applied_count().await? == self.steps.len() {
+            let (applied_count, applied) = self.read_progress(&own_mark).await?;
+            if applied_count == self.steps.len() {
                 return Ok(applied);
             }
             let held = lock.wait(LockNaming::default()).await?;
-            match self.run_locked(&held, &mut applied).await {
+            match self.run_locked(&held, &own_mark).await {
                 // Another process may have continued in the meantime. The records show which steps remain.
                 Err(error @ (Error::Lost { .. } | Error::SessionExpired)) => {
                     debug!(set = self.set, %error, "migration lock lost; reacquiring");
@@ -44,24 +47,28 @@ impl MigrationRunner<'_> {
                 outcome => {
                     // A failed release does not affect the outcome of the migration.
                     let _released = held.release().await;
-                    return outcome.map(|()| applied);
+                    return outcome;
                 }
             }
         }
     }
 
-    async fn applied_count(&self) -> Result<usize, Error> {
-        MigrationStepRecords::read(self.client, self.directory).await?.verify(self.set, self.steps)
+    /// Returns the number of applied steps, and the names of the steps whose records have `own_mark`.
+    async fn read_progress(&self, own_mark: &str) -> Result<(usize, Vec<String>), Error> {
+        let records = MigrationStepRecords::read(self.client, self.directory).await?;
+        let own_steps = self.steps.iter().filter(|step| records.has_mark(step, own_mark));
+        let names = own_steps.map(|step| step.name.clone()).collect();
+        Ok((records.verify(self.set, self.steps)?, names))
     }
 
-    async fn run_locked(&self, held: &HeldResource, applied: &mut Vec<String>) -> Result<(), Error> {
-        let applied_count = self.applied_count().await?;
+    async fn run_locked(&self, held: &HeldResource, own_mark: &str) -> Result<Vec<String>, Error> {
+        let (applied_count, mut applied) = self.read_progress(own_mark).await?;
         for (index, step) in self.steps.iter().enumerate().skip(applied_count) {
-            self.apply(held, step, encode_record(index, step)).await?;
+            self.apply(held, step, mark::append(&encode_record(index, step), own_mark)).await?;
             debug!(set = self.set, step = step.name, "migration step applied");
             applied.push(step.name.clone());
         }
-        Ok(())
+        Ok(applied)
     }
 
     async fn apply(&self, held: &HeldResource, step: &ZnodeMigrationStep, data: Bytes) -> Result<(), Error> {

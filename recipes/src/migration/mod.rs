@@ -38,7 +38,8 @@
 //! # Znode layout
 //!
 //! - `<path>/<set>/<step>` is a persistent znode for each applied step. It holds the step's 1-based position in the set
-//!   and a checksum of its operations.
+//!   and a checksum of its operations. It may end with a line that holds a GUID, which identifies the call that applied
+//!   the step.
 //! - `<path>/<set>-lock` is a lock in Apache Curator's layout.
 //!
 //! Curator's `MigrationManager` uses a different layout, and applies all pending steps in one transaction.

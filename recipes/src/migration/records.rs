@@ -10,6 +10,7 @@ use menagerie_core::wire::{Stat, path};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, until_answered};
+use crate::reliable_write::mark;
 
 /// The records of one migration set, keyed by step name.
 pub(super) struct MigrationStepRecords {
@@ -43,6 +44,11 @@ impl MigrationStepRecords {
         Some(SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()))
     }
 
+    /// Returns `true` if the record of `step` exists and ends with `own_mark`.
+    pub(super) fn has_mark(&self, step: &ZnodeMigrationStep, own_mark: &str) -> bool {
+        self.by_name.get(&step.name).is_some_and(|(data, _)| mark::has_mark(data, own_mark))
+    }
+
     /// Checks that the records match a prefix of `steps` and returns the length of that prefix.
     ///
     /// # Errors
@@ -60,7 +66,7 @@ impl MigrationStepRecords {
                 (Some(_), Some(missing)) => {
                     return mismatch(&missing.name, "is pending but a later step was already applied");
                 }
-                (Some((data, _)), None) if *data != encode_record(index, step) => {
+                (Some((data, _)), None) if mark::strip(data) != encode_record(index, step) => {
                     return mismatch(&step.name, "has changed since it was applied");
                 }
                 (Some(_), None) => {}
@@ -70,7 +76,7 @@ impl MigrationStepRecords {
     }
 }
 
-/// Encodes a step's record: its 1-based position and its checksum.
+/// Encodes a step's record without the mark: its 1-based position and its checksum.
 pub(super) fn encode_record(index: usize, step: &ZnodeMigrationStep) -> Bytes {
     format!("{} {:016x}", index + 1, step.checksum()).into()
 }
