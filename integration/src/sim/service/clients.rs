@@ -51,7 +51,7 @@ struct SimClient {
     last_received_ms: u64,
     last_sent_ms: u64,
     has_crashed: bool,
-    /// True once a write of this client has been answered without an error after the fault phase. Any multi counts.
+    /// True once a write of this client has succeeded after the fault phase.
     wrote_after_faults: bool,
     /// True once the client has sent its final reads.
     sent_final_reads: bool,
@@ -442,9 +442,8 @@ impl ServiceWorld {
                 client.protocol.reset_session();
             }
             ReceivedFrame::Response(request, response) => {
-                client.wrote_after_faults |= now_ms > self.options.faults_ms
-                    && request.is_write()
-                    && !matches!(response, ClientResponse::Error(_));
+                client.wrote_after_faults |=
+                    now_ms > self.options.faults_ms && request.is_write() && !is_failure(&response);
             }
             ReceivedFrame::Other => {}
         }
@@ -548,5 +547,45 @@ impl ServiceWorld {
             0..2 => top.to_owned(),
             _ => format!("{top}/{}", ["x", "y", "s-0000000001"][self.rng.usize(..3)]),
         }
+    }
+}
+
+/// Returns true if a request has failed. A failed multi reports its errors in the results of its operations.
+fn is_failure(response: &ClientResponse) -> bool {
+    match response {
+        ClientResponse::Error(_) => true,
+        ClientResponse::Multi(results) => results.iter().any(is_failure),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::wire::proto::{MultiResponse, MultiResult};
+
+    use super::super::ServiceOptions;
+    use super::*;
+
+    /// Returns whether a multi with this result, after the faults, satisfies the liveness check.
+    fn is_served_after_multi(result: MultiResult) -> bool {
+        let mut world = ServiceWorld::new(ServiceOptions::for_seed(1));
+        world.now_ms = world.options.faults_ms + 1;
+        world.new_client(1);
+        world.connect_client(0);
+        let conn = world.model.clients.next_conn;
+        let connected = ConnectResponse { timeout_ms: 1_000, session_id: 7, ..ConnectResponse::default() };
+        assert!(world.on_member_message(conn, ConnectionMessage::Frame(connected.to_bytes())).is_ok());
+        world.send_request(0, ClientRequest::Multi(vec![ClientRequest::Delete { path: "/a".into(), version: -1 }]));
+        let header = ReplyHeader { xid: 1, zxid: Zxid(1), err: 0 };
+        let reply = [header.to_bytes(), MultiResponse { results: vec![result] }.to_bytes()].concat();
+        assert!(world.on_member_message(conn, ConnectionMessage::Frame(reply.into())).is_ok());
+        world.check_clients_recovered().is_ok()
+    }
+
+    /// Regression test: a failed multi counted as a successful write, because its reply header has no error.
+    #[test]
+    fn failed_multi_does_not_satisfy_the_liveness_check() {
+        assert!(is_served_after_multi(MultiResult::Deleted));
+        assert!(!is_served_after_multi(MultiResult::Error { err: ErrorCode::NoNode.code() }));
     }
 }
