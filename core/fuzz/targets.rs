@@ -25,11 +25,12 @@ use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, Snapshot
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest,
-    ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse, PathRecord, PathRequest,
-    PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest,
-    SetWatches, SetWatches2, StatResponse, WatcherEvent, WatchesRequest, WhoAmIResponse,
+    ActionResponse, AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest,
+    CreateTtlRequest, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse,
+    OperatorAction, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader,
+    SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse, WatcherEvent, WatchesRequest,
+    WhoAmIResponse,
 };
 use menagerie_core::wire::quorum::{ElectionGreeting, QuorumAuthPacket, VoteNotification, ZabPacket, take_packet};
 use menagerie_core::wire::quota::Quota;
@@ -41,7 +42,7 @@ use menagerie_core::zab::DiskWrite;
 pub(crate) type FuzzTarget = fn(&[u8]);
 
 /// All targets by name. The name is also used for the target's corpus and binary.
-pub(crate) const TARGETS: [(&str, FuzzTarget); 15] = [
+pub(crate) const TARGETS: [(&str, FuzzTarget); 16] = [
     ("frames", frames),
     ("requests", requests),
     ("replies", replies),
@@ -50,6 +51,7 @@ pub(crate) const TARGETS: [(&str, FuzzTarget); 15] = [
     ("log_file", log_file),
     ("snapshot_file", snapshot_file),
     ("quorum", quorum),
+    ("operator_action", operator_action),
     ("logins", logins),
     ("certificates", certificates),
     ("zoo_cfg", zoo_cfg),
@@ -348,6 +350,13 @@ pub(crate) fn quorum(bytes: &[u8]) {
         let _ = ZabPacket::try_from(packet);
     }
     round_trip::<VoteNotification>(&Bytes::copy_from_slice(bytes));
+}
+
+/// Decodes an operator action, which a client sends and a member forwards to the leader, and its response.
+pub(crate) fn operator_action(bytes: &[u8]) {
+    let bytes = Bytes::copy_from_slice(bytes);
+    round_trip::<OperatorAction>(&bytes);
+    round_trip::<ActionResponse>(&bytes);
 }
 
 /// Parses SASL messages of clients and members, JAAS files and Kerberos `auth_to_local` rules.

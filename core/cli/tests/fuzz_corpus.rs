@@ -18,9 +18,10 @@ use menagerie_core::client::{Client, State, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, GetDataResponse,
-    MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest,
-    ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent, WatchesRequest,
+    ActionResponse, AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest,
+    GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction, PathRecord, PathRequest,
+    PathVersionRequest, RateLimit, ReconfigRequest, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest,
+    SetWatches2, WatcherEvent, WatchesRequest,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -198,6 +199,7 @@ fn seeds(name: &str) -> Vec<Vec<u8>> {
             names.iter().map(|name| fs::read(offline_files::vectors().join(name)).unwrap()).collect()
         }
         "quorum" => vec![quorum_packet(), b"\xff\xff\xff\xff\xff\xff\0\x01".to_vec()],
+        "operator_action" => operator_actions(),
         "logins" => [text(&[SASL_RESPONSE, CHALLENGE, JAAS]), vec![LOGIN_PACKET.to_vec()]].concat(),
         "certificates" => ["key.jks", "trust.jks", "locked.pem"]
             .map(|name| fs::read(fuzz_dir().join("../tests/tls_stores").join(name)).unwrap())
@@ -323,6 +325,22 @@ fn multi_request() -> MultiRequest {
 fn multi_response() -> MultiResponse {
     let results = vec![MultiResult::Checked, MultiResult::DataSet { stat: Stat::default() }, MultiResult::Deleted];
     MultiResponse { results }
+}
+
+/// Returns each kind of operator action, and a response.
+fn operator_actions() -> Vec<Vec<u8>> {
+    let identity = || "digest:app".to_owned();
+    let actions = [
+        OperatorAction::EndSession { session: 7 },
+        OperatorAction::MoveLeader { to: None },
+        OperatorAction::TakeSnapshot,
+        OperatorAction::SetRateLimit { identity: identity(), per_second: 100 },
+        OperatorAction::RemoveRateLimit { identity: identity() },
+        OperatorAction::ListRateLimits,
+    ];
+    let limits = vec![RateLimit { identity: identity(), per_second: 100 }];
+    let response = ActionResponse { err: 0, message: "ok".into(), limits };
+    actions.iter().map(|action| action.to_bytes().to_vec()).chain([response.to_bytes().to_vec()]).collect()
 }
 
 /// Returns a quorum packet of type 2 (`PROPOSAL`) with a zxid, data and no auth info.
